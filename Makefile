@@ -168,7 +168,7 @@ operations-connected: compile $(or $(ETCD),$(ETCDS))
 		$(if $(SEED),--seed $(SEED)) --seeds $(or $(SEEDS),100) $(FIRST:%=--first %) \
 		$(CONCLAVE:%=--conclave %) $(TIMEOUT:%=--timeout %)
 
-## operations-backups: Run 100 sequences that restore recorded changes [SEED SEEDS FIRST JOBS ETCD]
+## operations-backups: Run 100 sequences of restores [SEED SEEDS FIRST JOBS ETCD]
 operations-backups: compile etcd
 	$(MODULE) tests.operations --backups --etcd $(SLOW_ETCD) --jobs $(JOBS) \
 		$(if $(SEED),--seed $(SEED)) --seeds $(or $(SEEDS),100) $(FIRST:%=--first %)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from shlex import quote
 from typing import Final, TypedDict
 
 from conclave.cluster.model.errors import PartlyDone
@@ -11,10 +12,6 @@ from conclave.wording import counted
 LATEST: Final = "latest"
 """In place of a path: the cluster's scheduled backups."""
 S3_SCHEME: Final = "s3://"
-DAMAGE_HINT: Final = (
-    "put back a good copy, or delete the damaged snapshot, or the folder of the changes; then "
-    "conclave snapshot verify"
-)
 
 
 def is_s3(location: object) -> bool:
@@ -130,6 +127,12 @@ class Problem(TypedDict):
     text: str
 
 
+class StartedState(BackupState):
+    """A state whose keys a temporary cluster has served."""
+
+    keys: int
+
+
 class Verification(TypedDict):
     """The result of a check of all backups in a directory."""
 
@@ -142,18 +145,34 @@ class Verification(TypedDict):
     change_files: int
     replays: int
     """The snapshots that were compared with the previous one and its changes."""
-    started: list[BackupState]
-    """For each cluster, the newest state. A temporary cluster has served all of its keys."""
+    started: list[StartedState]
+    """The newest state of each cluster and machine."""
+    unsaved: str
+    """Why the backups lack the cluster's latest writes; "" = none is known to be missing."""
+    warnings: list[str]
+    """About files and folders among the changes that no restore uses."""
     encrypted: int
     """The files of which only the checksum was verified, because there was no key."""
     ms: float
 
 
+def damage_hint(directory: str) -> str:
+    """The files before a damaged one still restore, so they stay until a snapshot replaces them."""
+    return (
+        "put back a good copy; or, only if conclave snapshot ls shows a later snapshot, move the "
+        "damaged snapshot or the folder of those changes away; then conclave snapshot verify "
+        + quote(directory)
+    )
+
+
 def check_verified(result: Verification) -> None:
-    """Raise `PartlyDone` if a verification has found a problem. Its data is the result."""
+    """Raise `PartlyDone` if the backups are damaged or incomplete. Its data is the result."""
     if problems := result["problems"]:
         more = f" (and {counted(len(problems) - 1, 'more problem')})" * (len(problems) > 1)
-        raise PartlyDone(problems[0]["text"] + more, hint=DAMAGE_HINT, data={**result})
+        hint = damage_hint(result["directory"])
+        raise PartlyDone(problems[0]["text"] + more, hint=hint, data={**result})
+    if result["unsaved"]:
+        raise PartlyDone(result["unsaved"], hint="conclave health", data={**result})
 
 
 class SnapshotList(TypedDict):

@@ -24,6 +24,7 @@ from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.model.backup import RestoredSnapshot
 from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.model.errors import (
+    ClusterError,
     Held,
     NoCluster,
     NotRunning,
@@ -134,7 +135,7 @@ class Operations:
 
     def flush_changes(self) -> None:
         """Have the recorded changes saved, before this process reads the backups."""
-        with suppress(NotRunning, Outdated):
+        with suppress(ClusterError):  # a note in its data directory tells what they lack
             self._client.call("snapshot.flush")
 
     def directory(self) -> Path:

@@ -1,4 +1,4 @@
-"""Reads the records and files of operations for a command's message. It changes nothing."""
+"""Reads the records and files of operations for a command's message."""
 
 from __future__ import annotations
 
@@ -6,8 +6,10 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
+from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.directories.known_clusters import describe
 from conclave.cluster.model.errors import ClusterError
+from conclave.cluster.operations.entry import Operations
 from conclave.cluster.operations.members.change import Changes
 from conclave.cluster.operations.stores import aside
 from conclave.cluster.settings.config import ClusterPaths, load
@@ -40,3 +42,15 @@ def unfinished_changes(name: str) -> list[str]:
         changes = Changes(ClusterPaths(known.directory, known.socket.parent))
         return list(map(str, changes.by_node.values()))
     return []
+
+
+def unsaved_writes(name: str) -> str:
+    """Have the changes of a cluster saved, and say what its backups still lack; "" = nothing."""
+    data = describe(name).directory
+    with suppress(ClusterError, OSError):
+        if (stored := load(data / "cluster.json")) and stored[0].backup_every_ms:
+            from conclave.cluster.operations.changes.shortfall import shortfall_of  # few need it
+
+            Operations(ClusterClient(name)).flush_changes()
+            return shortfall_of(data, stored[0].backup_to).note
+    return ""

@@ -15,6 +15,7 @@ The data directory:
     started.json       nodes that have served
     backups.json       the result of the last scheduled backup
     recording.json     how far the changes are saved
+    unsaved.json       why the last ones are not, if that is so
     verified.json      the last verification of the backups
     sockets/           the members' sockets, and a second management socket
     tls/               generated certificates

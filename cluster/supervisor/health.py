@@ -17,7 +17,7 @@ from dataclasses import dataclass, field
 from itertools import combinations
 
 from conclave.cluster.diagnosis.sample import FullPort
-from conclave.cluster.model.backup import DAMAGE_HINT
+from conclave.cluster.model.backup import damage_hint
 from conclave.cluster.model.document import (
     HEALTH_SCHEMA,
     BackupsDocument,
@@ -244,12 +244,13 @@ def _backup_reasons(cluster: ClusterFacts) -> Iterator[HealthReason]:
             last = f"the last is {format_measured(age_ms)} old"
         else:
             last = f"the changes of the last {format_measured(lag_ms)} are not saved"
+            last += "" if error else f" in {backups['directory']}"
         text = f"a backup is overdue: {last}" + (f"; {error}" if error else "")
         hint = backups["hint"] or for_cluster(cluster.name, "conclave status")
         yield {**_cluster_reason("backup-overdue", text), "hint": hint}
     if problems := backups["verified"] and backups["verified"]["problems"]:
         text = f"the verification of the backups has failed: {problems[0]['text']}"
-        hint = for_cluster(cluster.name, DAMAGE_HINT)
+        hint = for_cluster(cluster.name, damage_hint(backups["directory"]))
         yield {**_cluster_reason("backup-damaged", text), "hint": hint}
 
 

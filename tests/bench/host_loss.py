@@ -73,7 +73,7 @@ def run_round(old: ConclaveHome, new: ConclaveHome, up: list[str], lag_s: float)
     with EtcdClient(new.client().status()["endpoints"]) as client:
         restored = everything(client, first_revision(client))
     data.rename(old.environment["XDG_DATA_HOME"])
-    old.done("up", "--backup-every", "0")
+    old.done("up", "--backup-every", "0", "--ports", "auto")
     with EtcdClient(old.client().status()["endpoints"]) as client:
         assert restored == everything(client, revision), "the restored keys differ"
     assert any(each.key.startswith(b"/registry/") for each in restored)

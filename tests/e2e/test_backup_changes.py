@@ -173,6 +173,30 @@ def test_damaged_file_is_named_and_the_restore_says_how_far_it_got(home, tmp_pat
     home.done("health")
 
 
+def test_writes_that_the_backups_lack_are_never_passed_over_in_silence(home, tmp_path):
+    home.done(*UP, *SCHEDULE, "backups")
+    cluster, directory = Cluster("default"), tmp_path / "backups"
+    flush(home)
+    cluster.kv.put("saved", "v")
+    flush(home)
+    directory.rename(tmp_path / "away")
+    directory.touch()
+    cluster.kv.put("unsaved", "v")
+
+    assert "may lack the revisions above 2" in home.document("down")["warnings"][0]
+
+    directory.unlink()
+    (tmp_path / "away").rename(directory)
+    assert "may lack" in home.document("snapshot", "restore", "latest", "--dry-run")["warnings"][0]
+    assert home("snapshot", "verify").returncode == 5
+    home.done("up")
+    flush(home)
+    assert "warnings" not in home.document("down")
+    shutil.rmtree(directory / "changes")
+    warning = home.document("snapshot", "status", "latest")["warnings"][0]
+    assert warning == "the cluster had reached revision 3, but its backups end at 1"
+
+
 def test_restart_continues_the_recording_and_verifies_after_a_day(home, tmp_path):
     home.done(*UP, *SCHEDULE, "backups")
     flush(home)
@@ -297,9 +321,28 @@ def test_deleted_directory_gets_a_new_snapshot(home, tmp_path):
     cluster = Cluster("default")
     cluster.kv.put("a", "1")
     flush(home)
-    shutil.rmtree(tmp_path / "backups")
 
-    revision = cluster.kv.put("b", "2")
+    for write in (lambda: None, lambda: cluster.kv.put("b", "2")):
+        shutil.rmtree(tmp_path / "backups")
+        write()
 
-    until(lambda: any((tmp_path / "backups").glob("*.db.gz")), "a new snapshot")
-    assert home.document("snapshot", "status", "latest")["revision"] == revision
+        until(lambda: any((tmp_path / "backups").glob("*.db.gz")), "a new snapshot", 30)
+        flush(home)
+        assert home.document("snapshot", "status", "latest")["revision"] == cluster.kv.revision()
+
+
+@pytest.mark.long
+def test_two_machines_in_one_directory_are_told_apart(home, other_host, tmp_path):
+    shared = str(tmp_path / "backups")
+    for each in (home, other_host):
+        each.done(*UP, *SCHEDULE, shared)
+        flush(each)
+    for each, key in ((other_host, "theirs"), (home, "ours"), (home, "too")):
+        each.done("kv", "put", key, "v")
+    recording, _ = tmp_path.glob("backups/changes/*")
+    (recording / "notes").touch()
+
+    assert [each["keys"] for each in home.document("snapshot", "verify")["started"]] == [2]
+    both = home.document("snapshot", "verify", shared)
+    assert (len(both["started"]), "notes" in both["warnings"][0]) == (2, True)
+    assert "another machine" in home.document("snapshot", "status", shared)["warnings"][0]

@@ -55,7 +55,7 @@ class Location(PathType):
         if is_s3(value):
             check_s3_url(url := str(value))
             return url.rstrip("/")
-        if isinstance(value, str) and (scheme := re.match(r"(\w+)://", value)):
+        if not os.path.lexists(value) and (scheme := re.match(r"\w+:/+", os.fspath(value))):
             self.fail(
                 f"{scheme[0]} is not supported; use a path, or s3://BUCKET/PREFIX", param, ctx
             )
@@ -75,12 +75,28 @@ class SnapshotPath(Location):
         return value if means_latest(value) else super().convert(value, param, ctx)
 
 
+class KeyFile(PathType):
+    """The path of a private key."""
+
+    def convert(
+        self,
+        value: str | os.PathLike[str],
+        param: click.Parameter | None,
+        ctx: click.Context | None,
+    ) -> str | bytes | os.PathLike[str]:
+        """Check a path as click does, whose message would repeat a key."""
+        if "AGE-SECRET-KEY-" in os.fspath(value).upper():
+            self.fail("expected the file that has the key, not the key itself", param, ctx)
+        return super().convert(value, param, ctx)
+
+
 def means_latest(file: object) -> bool:
     """Whether an argument stands for the cluster's scheduled backups."""
     return file == LATEST and not os.path.lexists(LATEST)
 
 
 FILE = PathType(exists=True, dir_okay=False, resolve_path=True)
+KEY_FILE = KeyFile(exists=True, dir_okay=False, resolve_path=True)
 
 
 def click_type(name: str, parse: Callable[[str], T]) -> Callable[[str], T]:

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from math import inf
 from typing import TYPE_CHECKING, Final
 
 from conclave.cluster.host import boot_clock
@@ -121,6 +122,8 @@ class BackupSchedule:
         self._saved_s = 0.0
         """The backups have all writes up to this time. At first, it is when the schedule began."""
         self._revision = 0
+        self._noted_s = inf
+        """The note about unsaved changes holds until the backups have the writes of this time."""
         self._confirmed: str | None = None
         self._error = self._hint = ""
         self._failures = 0
@@ -146,6 +149,8 @@ class BackupSchedule:
         if report and report["recording"] == self._recording:
             self._saved_s = max(self._saved_s, report["saved_s"] or 0.0)
             self._revision = max(self._revision, report["revision"])
+        if self._saved_s > self._noted_s:
+            self._note("")
         lag_s, (error, hint) = now_s - self._saved_s, self._trouble()
         # A large snapshot takes long. Until it is overdue itself, the changes may wait for it.
         is_beginning = self._attempt is not None and self._lacks_snapshot() and not error
@@ -169,12 +174,28 @@ class BackupSchedule:
         }
 
     async def flush(self) -> bool:
-        """Save the changes now, and return whether the backups have all acknowledged writes."""
-        asked_s = boot_clock.now_s()
+        """Save the changes now, and return whether the backups have all acknowledged writes. If
+        not, a note in the data directory tells the readers of the backups."""
+        supervisor, asked_s = self._supervisor, boot_clock.now_s()
+        pages = filter(None, (node.page.status() for node in supervisor.nodes))
+        reached = max((page.revision for page in pages), default=0)
         await self._changes.flush()
         while self._lacks_snapshot() and not self._error and boot_clock.now_s() < asked_s + FLUSH_S:
             await asyncio.sleep(LOOK_S / 4)
-        return self.document() is not None and self._saved_s >= asked_s
+        if (found := self.document()) is None or self._saved_s >= asked_s:
+            return found is not None
+        # Without a quorum, nothing can be confirmed, but nothing is written either.
+        if reached > self._revision or (found["error"] and supervisor.readiness.ready):
+            lacks = f"the revisions above {self._revision}" if self._revision else "the data"
+            text = f"the backups in {self._directory} may lack {lacks}"
+            self._note(f"{text}: {found['error'] or 'the last changes were not saved in time'}")
+        return False
+
+    def _note(self, text: str) -> None:
+        from conclave.cluster.operations.changes.shortfall import note_unsaved  # few need it
+
+        note_unsaved(self._data, self._directory, text)
+        self._noted_s = boot_clock.now_s() if text else inf
 
     async def run(self) -> None:
         """Take the backups until the task is cancelled."""
@@ -224,7 +245,8 @@ class BackupSchedule:
         self._directory, self._attempt = directory, None
         self._times = Timetable(boot_clock.now_s(), None if age is None else age / 1e3)
         self._newest, self._confirmed = record.newest, None if age is None else record.confirmed
-        self._recording, self._saved_s = record.recording, boot_clock.now_s()
+        self._recording = record.recording
+        self._saved_s = self._noted_s = boot_clock.now_s()
         self._revision = record.newest["revision"] if record.newest else 0
         self._error = self._hint = ""
 

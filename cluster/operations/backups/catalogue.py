@@ -32,8 +32,10 @@ from conclave.cluster.operations.backups.record import (
     writer_id,
 )
 from conclave.cluster.operations.backups.shelf import Shelf
+from conclave.cluster.operations.changes.shortfall import Shortfall, shortfall_of
 from conclave.cluster.operations.destination import encryption
 from conclave.cluster.operations.destination.interface import destination_at
+from conclave.cluster.operations.stores.revisions import last_seen
 from conclave.cluster.settings.config import load
 from conclave.wording import counted
 
@@ -44,7 +46,9 @@ OTHER_HOME: Final = "of another machine or user"
 WITHOUT_DIRECTORY: Final = (
     "conclave snapshot ls DIR, or add --backup-every 1h --backup-to DIR to up or connect"
 )
-NAMED_HINT: Final = "name the directory of --backup-to, or a snapshot file"
+NAMED_HINT: Final = (
+    "name the directory of --backup-to, whose files have their own names, or a snapshot"
+)
 S3_HINT: Final = "check the bucket, AWS_ENDPOINT_URL, AWS_REGION and the credentials"
 PLACEHOLDER: Final = r"(snapshot restore|--from-snapshot) FILE\b"
 OTHER_FILE: Final = r"snapshot save FILE|another backup"
@@ -211,6 +215,18 @@ def directory_of(cluster: str, data: Path) -> str:
         if (stored := load(data / "cluster.json")) and stored[0].name == cluster:
             configured = stored[0].backup_to
     return configured or remembered_directory(cluster)
+
+
+def known_writes(cluster: str, data: Path, location: str) -> Shortfall:
+    """What the backups in a location should have. Writes within the lag are not due yet, so the
+    supervisor's record of revisions counts only after it has exited."""
+    is_due = describe(cluster).state != "running"
+    return shortfall_of(data, location, last_seen(data) if is_due else 0)
+
+
+def is_own(backup: Backup, data: Path) -> bool:
+    """Whether the cluster with this data directory has written a backup."""
+    return backup.label.writer == writer_id(data, read_record(data))
 
 
 def choose_latest(cluster: str, found: SnapshotList) -> Latest:

@@ -69,6 +69,8 @@ class State(NamedTuple):
     snapshot: SnapshotFile
     facts: BackupState
     warnings: list[str]
+    is_newest: bool = False
+    """No saved change was left out on purpose, or is known to be damaged."""
     at_ms: float | None = None
     """The time that was asked for."""
     uncertain_ms: float = 0.0
@@ -95,6 +97,7 @@ def build(
     if not location:
         text = f"cluster {cluster!r} has no scheduled backups"
         raise BadRequest(text, hint=catalogue.WITHOUT_DIRECTORY)
+    known = catalogue.known_writes(cluster, data, location)
     shelf = catalogue.shelf_at(location, data, is_named=source != LATEST)
     if source == LATEST:
         found = catalogue.listed_on(shelf, cluster, data, is_named=False)
@@ -103,7 +106,26 @@ def build(
     if present:
         found["snapshots"] = [each for each in found["snapshots"] if not each["kept"]]
     with fetching(location, directory):
-        return _Builder(shelf, found, until, Identity(wanted.identity), directory).build(cluster)
+        state = _Builder(shelf, found, until, Identity(wanted.identity), directory).build(cluster)
+    base = next(each for each in shelf.backups if each.path == state.facts["path"])
+    is_last = all(not each["kept"] for each in found["snapshots"] if each["path"] == base.path)
+    if state.is_newest and is_last and catalogue.is_own(base, data):
+        state.warnings.extend(filter(None, [known.warning(state.facts["revision"])]))
+    if until == Until() and not base.label.keys and not state.facts["changes"]:
+        state.warnings.append("the latest backup has no keys")
+    if source != LATEST and (rival := _rival(base, shelf, found)):
+        state.warnings.append(f"another machine has backed up a cluster of this name too: {rival}")
+    return state
+
+
+def _rival(base: Backup, shelf: Shelf, found: SnapshotList) -> str:
+    """A backup of another home that has not ended before those of `base` began; "" = none."""
+    paths = {each["path"] for each in found["snapshots"]}
+    backups = [each for each in shelf.backups if each.path in paths]
+    began = min(each.label.time for each in backups if each.label.home == base.label.home)
+    ends = {path: each["last_time"] for each in found["periods"] for path in each["snapshots"]}
+    others = (each for each in reversed(backups) if each.label.home != base.label.home)
+    return next((each.path for each in others if ends.get(each.path, each.label.time) > began), "")
 
 
 @contextmanager
@@ -248,7 +270,7 @@ class _Builder:
         snapshot, revision = replay.write(self._directory), replay.revision
         time_ms = replay.time_ms or (_ms(label.time) if revision == label.revision else None)
         reached = f"revision {revision}" + (f", of {time_text(time_ms)}" if time_ms else "")
-        uncertain_ms = until.time_ms - (time_ms or 0)
+        uncertain_ms, is_newest = until.time_ms - (time_ms or 0), False
         if replay.mismatch:
             self._warnings.append(f"{replay.mismatch}; the state ends before that, at {reached}")
         elif replay.next is not None and not replay.next.is_late:
@@ -257,8 +279,8 @@ class _Builder:
             if later := self._later_revision(backup, revision):
                 text = f"no changes are saved between {reached}, and revision {later}"
                 self._warnings.append(f"{text}; the state ends before them")
-            elif label.recording:
-                uncertain_ms = 0.0
+            else:
+                uncertain_ms, is_newest = 0.0 if label.recording else uncertain_ms, True
         facts: BackupState = {
             "path": backup.path,
             "revision": revision,
@@ -266,8 +288,8 @@ class _Builder:
             "time": time_text(time_ms) if time_ms else None,
         }
         if until.time_ms == inf:
-            return State(snapshot, facts, self._warnings)
-        return State(snapshot, facts, self._warnings, until.time_ms, uncertain_ms)
+            return State(snapshot, facts, self._warnings, is_newest)
+        return State(snapshot, facts, self._warnings, is_newest, until.time_ms, uncertain_ms)
 
     def _later_revision(self, backup: Backup, revision: int) -> int:
         """The next revision of the same history that a file has, though none leads to it."""

@@ -30,7 +30,9 @@ FILE_BYTES: Final = 8 << 20
 BACKLOG_BYTES_MAX: Final = 64 << 20
 PIECE_OVERHEAD_BYTES: Final = 512
 RETRY_S: Final = 1.0
-CHECK_EVERY_S: Final = 60.0
+CHECK_EVERY_S: Final = 5.0
+REMOTE_CHECK_EVERY_S: Final = 60.0
+"""Time between two checks that the snapshot is still there."""
 
 
 class Piece(NamedTuple):
@@ -75,6 +77,7 @@ class Writer:
         self._write_at_s = 0.0
         self._growing: tuple[ChangeFile, bytes] | None = None
         """The last file and its content before encryption, while it is small."""
+        self._check_every_s = CHECK_EVERY_S if destination.path else REMOTE_CHECK_EVERY_S
         self._check_at_s = 0.0
         self._reserve_bytes = 0
         self._thread = Thread(target=self._run, name="changes-writer", daemon=True)
@@ -112,7 +115,10 @@ class Writer:
 
     def _run(self) -> None:
         while not self.is_lost:
-            pieces = self._await_pieces()
+            if not (pieces := self._await_pieces()):
+                with suppress(OSError, ClusterError):  # no change is waiting
+                    self.is_lost = not self._has_snapshot(self.saved.recording)
+                continue
             began_s = time.monotonic()
             try:
                 self._write(pieces)
@@ -126,11 +132,13 @@ class Writer:
                     self._waiting_bytes -= PIECE_OVERHEAD_BYTES
 
     def _await_pieces(self) -> list[Piece]:
+        """Empty = none has come for a while."""
         with self._changed:
-            while (wait_s := self._write_at_s - time.monotonic()) > 0 or not self._waiting:
+            self._changed.wait_for(lambda: self._waiting, self._check_every_s)
+            while self._waiting and (wait_s := self._write_at_s - time.monotonic()) > 0:
                 if self._waiting_bytes > FILE_BYTES and self.error is None:
                     break
-                self._changed.wait(wait_s if wait_s > 0 else None)
+                self._changed.wait(wait_s)
             pieces, size = list[Piece](), 0
             for each in self._waiting:
                 pieces.append(each)
@@ -180,6 +188,6 @@ class Writer:
                 for parent in folder.parents[:2] if is_new else ():
                     sync_names(parent)
                 self._reserve_bytes = running_reserve(folder)
-            self._check_at_s = time.monotonic() + CHECK_EVERY_S
+            self._check_at_s = time.monotonic() + self._check_every_s
         if folder:
             check_room("the changes", folder, size_bytes, self._reserve_bytes)

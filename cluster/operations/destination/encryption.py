@@ -58,7 +58,7 @@ class Identity:
             if "No matching keys" in str(error):
                 raise NoKey(
                     f"no key in {self.path} opens {name}",
-                    hint="use the private key that belongs to its --backup-encrypt-to",
+                    hint="use its private key; after a change of keys, put them all into one file",
                 ) from None
             if isinstance(error, OSError) and error.errno:
                 raise

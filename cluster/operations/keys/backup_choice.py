@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import os
 import tempfile
+from contextlib import suppress
 from pathlib import Path
 
 from conclave.cluster.model.backup import LATEST
@@ -60,7 +61,15 @@ def state_for(
         raise
     except BadRequest as error:
         compacted = Compacted(revision)
-        compacted.message, compacted.hint = f"{compacted.message}, and {error.message}", error.hint
+        compacted.message += f", and {error.message}"
+        compacted.hint = error.hint
+        with suppress(BadRequest):
+            rows = catalogue.listing(cluster, data=data)["snapshots"]
+            if any(
+                e["kept"] in (catalogue.EARLIER_HISTORY, catalogue.EARLIER_CLUSTER) for e in rows
+            ):
+                compacted.data["cause"] = "the backups before a restore or a wipe were left out"
+                compacted.hint = "to read those too, add --from latest"
         raise compacted from error
 
 

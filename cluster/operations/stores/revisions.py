@@ -66,8 +66,12 @@ def bumped(revision: int, seen: int, bump: Bump = "auto") -> int:
 
 def highest_seen(paths: ClusterPaths, revisions: Iterable[int]) -> int:
     """The highest of a cluster's records and the revisions of its stores; 0 = there is none."""
-    timeline = timeline_file.load(paths.data / timeline_file.NAME)
-    return max(_recorded(_of_cluster(paths)), timeline.position.revision, *revisions)
+    return max(_recorded(_of_cluster(paths)), last_seen(paths.data), *revisions)
+
+
+def last_seen(data: Path) -> int:
+    """The last revision of the present data that a supervisor has recorded; 0 = none."""
+    return timeline_file.load(data / timeline_file.NAME).position.revision
 
 
 def record(paths: ClusterPaths, revision: int, *, is_lasting: bool) -> None:

@@ -6,20 +6,27 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from errno import EIO
-from itertools import pairwise
+from itertools import islice, pairwise
 from pathlib import Path
 from typing import Final, TypeVar
 
 from conclave import progress
-from conclave.cluster.model.backup import BackupState, Problem, Verification
+from conclave.cluster.model.backup import Problem, StartedState, Verification
 from conclave.cluster.model.errors import BadRequest
 from conclave.cluster.operations.backups import catalogue
 from conclave.cluster.operations.backups.label import BACKUP_NAME, ENVELOPE_SUFFIX, Backup
-from conclave.cluster.operations.backups.record import write_verification
+from conclave.cluster.operations.backups.record import home_id, write_verification
 from conclave.cluster.operations.backups.shelf import Shelf
 from conclave.cluster.operations.backups.state import fetching
 from conclave.cluster.operations.changes.bookmark import Bookmark, read_bookmark
-from conclave.cluster.operations.changes.layout import FOLDER, Batch, ChangeFile, current
+from conclave.cluster.operations.changes.layout import (
+    FOLDER,
+    NAME,
+    RECORDING,
+    Batch,
+    ChangeFile,
+    current,
+)
 from conclave.cluster.operations.changes.replay import Replay, Until
 from conclave.cluster.operations.destination import encryption
 from conclave.cluster.operations.destination.encryption import Identity
@@ -49,9 +56,14 @@ def verify(
         raise BadRequest(text, hint=catalogue.WITHOUT_DIRECTORY.replace(" ls ", " verify "))
     began_s, destination = time.time(), destination_at(place)
     saved = read_bookmark(data, destination.location, None)  # first, so that the list has it
+    known = catalogue.known_writes(cluster, data, destination.location)
     with fetching(place, directory):
-        check = _Check(Shelf(destination), Identity(identity), data, directory)
-        result = check.run(None if location else cluster, saved)
+        shelf = Shelf(destination)
+        result = _Check(shelf, Identity(identity), data, directory).run(
+            None if location else cluster, saved
+        )
+        if own_backups := [each for each in shelf.backups if catalogue.is_own(each, data)]:
+            result["unsaved"] = known.warning(shelf.reach(own_backups[-1]))
     result |= {"time": catalogue.time_text(began_s * 1e3), "ms": (time.time() - began_s) * 1e3}
     if destination.location == own:
         with suppress(OSError):  # the cluster was wiped, or belongs to another user
@@ -67,18 +79,21 @@ class _Check:
         self._problems: dict[str, str] = {}
         self._read: set[ChangeFile] = set()
         self._replays = self._encrypted = 0
-        self._started: list[BackupState] = []
+        self._started: list[StartedState] = []
 
     def run(self, cluster: str | None, saved: Bookmark | None) -> Verification:
-        """Check the backups of one cluster, or of all."""
+        """Check the backups of one cluster of this machine, or all."""
         shelf = self._shelf
-        backups = [each for each in shelf.backups if cluster in (None, each.label.cluster)]
+        own = cluster, home_id()
+        backups = [
+            e for e in shelf.backups if not cluster or (e.label.cluster, e.label.home) == own
+        ]
         self._check_labels(cluster)
         if not backups and not self._problems:
             text = f"there are no scheduled backups in {shelf.destination.location}"
-            raise BadRequest(text, hint="check the path, and that its disk is mounted")
-        for name in dict.fromkeys(each.label.cluster for each in backups):
-            self._check_cluster([each for each in backups if each.label.cluster == name])
+            raise BadRequest(text, hint="check the path, and that the files have their own names")
+        for source in dict.fromkeys((each.label.cluster, each.label.home) for each in backups):
+            self._check_cluster([e for e in backups if (e.label.cluster, e.label.home) == source])
         recordings = {each.label.recording for each in backups} - {""}
         for recording in sorted(recordings):
             self._check_files(recording)
@@ -94,6 +109,8 @@ class _Check:
             "change_files": sum(len(current(shelf.changes(each))) for each in recordings),
             "replays": self._replays,
             "started": self._started,
+            "unsaved": "",
+            "warnings": list(islice(self._strays(recordings), PROBLEMS_MAX)),
             "encrypted": self._encrypted,
             "ms": 0.0,
         }
@@ -114,6 +131,17 @@ class _Check:
                 label = f"its label {name}{ENVELOPE_SUFFIX}" if is_encrypted else "its label"
                 path = shelf.path_of(name)
                 self._problems[path] = f"{path} is corrupt: {label} is missing or unreadable"
+
+    def _strays(self, recordings: set[str]) -> Iterator[str]:
+        """Find what was renamed or unpacked, and so may leave the end of the changes missing."""
+        shelf = self._shelf
+        for name in shelf.recordings():
+            if not RECORDING.fullmatch(name):
+                yield f"{self._folder(name)} is ignored, because of its name"
+            elif name in recordings:
+                for each in sorted(shelf.destination.sizes(f"{FOLDER}/{name}")):
+                    if not NAME.fullmatch(each) and not each.startswith("."):
+                        yield f"{self._folder(name)}/{each} is ignored, because of its name"
 
     def _check_cluster(self, backups: list[Backup]) -> None:
         """Check the snapshots, and start the state that a restore from the directory gives."""
@@ -160,14 +188,20 @@ class _Check:
             self._problems[self._folder(backup.label.recording)] = (
                 f"{backup.path}: {replay.mismatch}"
             )
-        if failure := failure_of(state, self._data, self._directory):
+        contents = contents_of(state)
+        if failure := failure_of(state, contents, self._data, self._directory):
             text = f"a cluster with {backup.path} and its changes {failure}"
             self._problems[self._shelf.destination.location] = text
             return
         time = catalogue.time_text(replay.time_ms) if replay.time_ms else backup.label.time
-        changes = revision - backup.label.revision
         self._started.append(
-            {"path": backup.path, "revision": revision, "changes": changes, "time": time}
+            {
+                "path": backup.path,
+                "revision": revision,
+                "changes": revision - backup.label.revision,
+                "time": time,
+                "keys": contents.keys,
+            }
         )
 
     def _replay(self, backup: Backup, base: SnapshotFile, until: Until) -> Replay:

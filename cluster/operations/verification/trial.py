@@ -50,7 +50,7 @@ def contents_of(snapshot: SnapshotFile) -> Contents:
     return Contents(len(live), sum(live.values()))
 
 
-def failure_of(snapshot: SnapshotFile, data: Path, directory: Path) -> str:
+def failure_of(snapshot: SnapshotFile, wanted: Contents, data: Path, directory: Path) -> str:
     """What a cluster with this state does wrong; "" = nothing.
 
     Args:
@@ -60,7 +60,7 @@ def failure_of(snapshot: SnapshotFile, data: Path, directory: Path) -> str:
     Raises:
         ClusterError: no cluster could be tried, for example without disk space.
     """
-    wanted, seed = contents_of(snapshot), directory / "state.db"
+    seed = directory / "state.db"
     check_room("the temporary cluster", directory, snapshot.database.used_bytes)
     with open(seed, "wb") as file:
         file.writelines(snapshot.pieces())

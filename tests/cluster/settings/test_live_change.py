@@ -50,7 +50,7 @@ def test_setting_of_the_nodes_needs_their_restart(settings: dict[str, Any]) -> N
 
 
 def test_settings_of_the_supervisor_need_no_restart() -> None:
-    backups = dict(zip(OF_BACKUPS, (60_000, 3, "/backups"), strict=True))
+    backups = dict(zip(OF_BACKUPS, (60_000, 3, "/backups", 500, "age1key"), strict=True))
     new = replace(OLD, restart_policy="always", **backups)
 
     assert (refusal(OLD, new), needs_restart(OLD, new)) == (None, False)

@@ -221,6 +221,10 @@ def test_alarm_means_that_writes_are_refused(alarm: str, runs_etcd: bool, refusa
         ({"overdue": False, "error": "it failed once"}, []),
         ({}, [("the last is 3h00m old", "conclave status")]),
         (
+            {"age_ms": 1.0, "lag_ms": 12_000.0},
+            [("the changes of the last 12.0 s are not saved in /b", "conclave status")],
+        ),
+        (
             {"age_ms": None, "error": "the disk is full", "hint": "free it"},
             [("none has succeeded yet; the disk is full", "free it")],
         ),
@@ -228,6 +232,7 @@ def test_alarm_means_that_writes_are_refused(alarm: str, runs_etcd: bool, refusa
 )
 def test_overdue_backup_degrades_the_cluster_but_no_member(backups, expected) -> None:
     usual = {"overdue": True, "age_ms": 3 * 3_600_000, "error": "", "hint": ""}
+    usual |= {"every_ms": 3_600_000, "lag_ms": 0.0, "verified": None, "directory": "/b"}
 
     health = health_document(backups=usual | backups)
 

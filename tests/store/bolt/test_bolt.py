@@ -150,7 +150,7 @@ def test_etcdutl_counts_the_same_keys(tmp_path: Path) -> None:
     "calls",
     [
         [("add", b"a", b"")],
-        [("begin", b"b"), ("begin", b"a")],
+        [("begin", b"a"), ("begin", b"a")],
         [("begin", b"a"), ("add", b"2", b""), ("add", b"1", b"")],
         [("begin", b"a"), ("add", b"1", b""), ("add", b"1", b"")],
     ],

@@ -37,7 +37,7 @@ SHOWN_BY = {
 """Modules whose hints several commands show. An option that stands alone there must suit all."""
 FOREIGN = re.compile(
     r"\b(etcdctl|etcdutl|docker|podman|kubectl|helm|systemctl|ssh|sudo|pip|container|ulimit"
-    r"|journalctl|ls|rm|df|mkdir|chown|chmod|iconv|ip)\b"
+    r"|journalctl|ls|rm|df|mkdir|chown|chmod|iconv|ip|age)\b"
 )
 CLAUSE_END = re.compile(r"[,;:()`|·\n]|\. |\s(?:or|then|and|with|without|--)\s|\s&&\s")
 OPTION = re.compile(r"(?<![\w{}-])(?:--[a-z][a-z-]*|-[a-z])(?![\w{-])")

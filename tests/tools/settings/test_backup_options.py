@@ -36,6 +36,12 @@ def stored(config):
         ("--backup-to b", "require --backup-every"),
         ("--backup-every 5ms --backup-to b", "use 1s to"),
         ("--backup-every 1h --backup-to b --backup-keep 0", "use 1 to"),
+        ("--backup-every 1h --backup-to b --backup-lag 1ms", "use 200ms to"),
+        ("--backup-every 1h --backup-to s3:/bucket/b", "s3:/ is not supported"),
+        ("--backup-every 1h --backup-to s3://id:secret@bucket", "^an S3 URL must not contain"),
+        ("--backup-every 1h --backup-to b --backup-encrypt-to AGE-SECRET-KEY-1", "a public key"),
+        ("--backup-every 1h --backup-to b --backup-encrypt-to=", "the key is empty"),
+        ("--identity AGE-SECRET-KEY-1", "not the key itself"),
         ("--backup-every 1h --backup-to d/b --data d", "inside the data directory"),
         ("--backup-every 1h --backup-to /dev/null/b", "not a writable directory"),
     ],
@@ -50,7 +56,7 @@ def test_settings_are_remembered_with_an_absolute_path(tmp_path):
 
     config = config_from("backed", ["--backup-keep", "3"])
 
-    assert [getattr(config, name) for name in OF_BACKUPS] == [3_600_000, 3, str(tmp_path / "b")]
+    assert [getattr(config, name) for name in OF_BACKUPS[:3]] == [3_600_000, 3, str(tmp_path / "b")]
 
 
 def test_remembered_directory_that_is_away_does_not_prevent_a_start():

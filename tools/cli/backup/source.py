@@ -13,14 +13,17 @@ import click
 from conclave.cluster.model.backup import is_s3
 from conclave.cluster.model.moment import with_zone
 from conclave.tools.cli.framework.exit import Exit, Failure
-from conclave.tools.settings.click_types import FILE, means_latest
+from conclave.tools.settings.click_types import KEY_FILE, means_latest
 
 if TYPE_CHECKING:
     from conclave.cluster.operations.params import OnState
 
 Function = TypeVar("Function", bound=Callable[..., Any])
 identity_option = click.option(
-    "--identity", type=FILE, metavar="FILE", help="The private key of age, for encrypted backups."
+    "--identity",
+    type=KEY_FILE,
+    metavar="FILE",
+    help="The private key of age, for encrypted backups.",
 )
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from shlex import quote
 
 import click
@@ -51,6 +52,7 @@ def down_command(session: Session, wipe: bool, yes: bool, every: bool, timeout: 
     if not every and is_ephemeral(describe(names[0])):  # its data ends with it
         chosen_name(session, writes=True)
     external = [name for name in names if is_connected(describe(name))]
+    session.warn(warnings := _unsaved(names))  # before the question
     if wipe and (local := [name for name in names if name not in external]):
         confirm_deletion(session, ", ".join(local), yes)
     if wipe and external:
@@ -62,7 +64,19 @@ def down_command(session: Session, wipe: bool, yes: bool, every: bool, timeout: 
     words |= dict.fromkeys(already, "wiped" if wipe else "was not running")
     words |= dict.fromkeys(external, FORGOTTEN if wipe else "disconnected; the etcd is unchanged")
     lines = [f"{name} {text}" for name, text in words.items()]
+    document |= {"warnings": warnings} if warnings else {}
     session.done({**document, "wiped": wipe}, lines or ["no cluster is running"])
+
+
+def _unsaved(names: list[str]) -> list[str]:
+    """Warnings about writes that scheduled backups lack."""
+    if not (
+        backed_up := [e for e in names if os.path.exists(describe(e).directory / "backups.json")]
+    ):
+        return []
+    from conclave.cluster.operations.inspection import unsaved_writes  # most clusters have none
+
+    return list(filter(None, map(unsaved_writes, backed_up)))
 
 
 def running_names() -> list[str]:

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from conclave.cluster.model.backup import DAMAGE_HINT, LATEST
+from conclave.cluster.model.backup import LATEST, damage_hint
 from conclave.cluster.model.hints import AS_ROOT
 from conclave.cluster.model.recovery import BUMP
 from conclave.tools.cli.backup.output import contents_text
@@ -233,8 +233,8 @@ def verify_command(session: Session, directory: str | None, identity: str | None
     starts the newest state in a temporary cluster, and reads all keys back. The supervisor does the
     same once a day.
 
-    The exit code is 5 if a file is damaged or missing. It is 12 if only checksums were verified,
-    because the backups are encrypted and --identity is missing.
+    The exit code is 5 if a file is damaged or missing, or if the latest writes are not saved. It is
+    12 if only checksums were verified, because --identity is missing.
     """
     from tempfile import TemporaryDirectory
 
@@ -246,11 +246,13 @@ def verify_command(session: Session, directory: str | None, identity: str | None
     name = _flushed_name(session, directory)
     with TemporaryDirectory() as scratch, WorkBar("verifying", shown=session.draws):
         result = verify_backups(Access(), params, Path(scratch), name)
-    is_proved = not result["problems"] and not result["encrypted"]
+    is_proved = not any(result[name] for name in ("problems", "unsaved", "warnings", "encrypted"))
     lines = [*verification_lines(result), *["The backups are intact."] * is_proved]
     session.result({"schema": VERIFY_SCHEMA, **result}, lines)
-    if result["problems"]:
-        session.note(f"next: {session.safe_hint(DAMAGE_HINT)}")
+    session.warn(filter(None, [*result["warnings"], result["unsaved"]]))
+    if result["problems"] or result["unsaved"]:
+        hint = damage_hint(result["directory"]) if result["problems"] else "conclave health"
+        session.note(f"next: {session.safe_hint(hint)}")
         click.get_current_context().exit(Exit.PARTLY_DONE)
     if result["encrypted"]:
         session.note(

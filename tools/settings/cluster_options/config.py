@@ -21,7 +21,7 @@ from conclave.cluster.settings.config import (
     other_kind,
 )
 from conclave.cluster.settings.engine_defaults import default_config, leader_loss_settings
-from conclave.tools.settings.click_types import FILE, PathType, SnapshotPath, duration
+from conclave.tools.settings.click_types import FILE, KEY_FILE, PathType, SnapshotPath, duration
 from conclave.tools.settings.cluster_options.backups import (
     backup_options,
     check_backups,
@@ -172,7 +172,7 @@ def up_options() -> list[click.Parameter]:
         click.Option(
             ["--identity", "seed_identity"],
             metavar="FILE",
-            type=FILE,
+            type=KEY_FILE,
             help="With --from-snapshot, the private key of age for encrypted backups.",
         ),
         click.Option(

@@ -50,7 +50,9 @@ def verification_lines(result: Verification) -> list[str]:
     if result["replays"]:
         replays = counted(result["replays"], "snapshot")
         lines.append(f"  compared {replays} with the previous one and its changes")
-    lines += [f"  started a temporary cluster from {state_text(e)}" for e in result["started"]]
+    for each in result["started"]:
+        keys = counted(each["keys"], "key")
+        lines.append(f"  started a temporary cluster with {keys} from {state_text(each)}")
     return [*map(printable, lines), *_problems(result)]
 
 

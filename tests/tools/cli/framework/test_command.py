@@ -68,8 +68,9 @@ def sections_of(text: str) -> dict[str, list[str]]:
         (
             "run",
             {
-                "Options": "nodes data ephemeral timeout ports from-snapshot keep-revisions"
-                " skip-hash-check trace show-values kube install deployment file unmounted image",
+                "Options": "nodes data ephemeral timeout ports from-snapshot identity"
+                " keep-revisions skip-hash-check trace show-values kube install deployment file"
+                " unmounted image",
                 "Drill": "drill service probe budget allow-compaction",
             },
         ),
