@@ -339,10 +339,12 @@ def test_two_machines_in_one_directory_are_told_apart(home, other_host, tmp_path
         flush(each)
     for each, key in ((other_host, "theirs"), (home, "ours"), (home, "too")):
         each.done("kv", "put", key, "v")
+    for each in (home, other_host):
+        flush(each)
     recording, _ = tmp_path.glob("backups/changes/*")
     (recording / "notes").touch()
 
     assert [each["keys"] for each in home.document("snapshot", "verify")["started"]] == [2]
     both = home.document("snapshot", "verify", shared)
     assert (len(both["started"]), "notes" in both["warnings"][0]) == (2, True)
-    assert "another machine" in home.document("snapshot", "status", shared)["warnings"][0]
+    assert "another machine" in home.document("snapshot", "status", shared)["warnings"][-1]

@@ -192,40 +192,24 @@ def test_time_is_unknown_after_a_restore_of_the_stopped_cluster(fresh, tmp_path)
     assert not cluster.data.exists()
 
 
-@each_engine
 @pytest.mark.long
-def test_error_after_a_compaction_names_the_backup(fresh, engine, tmp_path):
-    schedule = ("--backup-every", "1s", "--backup-to", str(tmp_path / "backups"))
-    cluster = fresh(1, *ENGINES[engine], *schedule)
-    put(cluster, "app/a", "app/\N{SNOWMAN}")
-    delete_app(cluster)
-    until(
-        lambda: any(s["revision"] == 4 for s in cluster.client.snapshots()["snapshots"]), "backup"
-    )
-    cluster.client.call("compact")
-
-    error = cluster.home.document("-c", cluster.name, "kv", "restore", *APP, "--rev", "3")
-    follow(cluster, f"{error['hint']} --yes")
-
-    assert error["exit"] == Exit.CONFLICT
-    assert keys(cluster) == {"app/a", "app/\N{SNOWMAN}"}
-    plan = restore_keys(
-        cluster.client, "app/a", snapshot="latest", delete_extras=True, dry_run=True
-    )
-    assert plan["snapshot"]
-
-
-@pytest.mark.long
-def test_error_after_a_compaction_names_no_empty_backup(fresh, tmp_path):
-    cluster = fresh(1, "--backup-every", "1h", "--backup-to", str(tmp_path / "backups"))
+def test_compacted_revision_comes_from_the_backups_if_they_have_it(fresh, tmp_path):
+    cluster = fresh(1)
+    put(cluster, "app/a", "app/\N{SNOWMAN}", "other")
+    cluster.client.compact()
+    restore = ("-c", cluster.name, "kv", "restore", *APP, "--rev")
+    assert "--from FILE" in cluster.home.document(*restore, "3")["hint"]
+    cluster.client.reconfigure({"backup_every_ms": 3_600_000, "backup_to": str(tmp_path / "b")})
     until(lambda: cluster.client.snapshots()["snapshots"], "the first backup")
-    put(cluster, "app/a")
     delete_app(cluster)
     cluster.client.compact()
 
-    error = cluster.home.document("-c", cluster.name, "kv", "restore", *APP, "--rev", "2")
+    error = cluster.home.document(*restore, "3")
+    cluster.home.done(*restore, "4", "--yes")
 
-    assert "--from FILE" in error["hint"]
+    assert (error["exit"], "no backup" in error["message"]) == (Exit.CONFLICT, True)
+    assert keys(cluster) >= {"app/a", "app/\N{SNOWMAN}"}
+    assert restore_keys(cluster.client, "other", snapshot="latest", dry_run=True)["snapshot"]
 
 
 @each_engine

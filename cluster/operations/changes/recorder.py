@@ -16,6 +16,7 @@ from collections.abc import Callable, Generator, Sequence
 from contextlib import closing
 from dataclasses import dataclass
 from datetime import UTC, datetime
+from functools import cache
 from itertools import cycle
 from pathlib import Path
 from typing import Final, TypedDict
@@ -32,6 +33,7 @@ from conclave.cluster.operations.changes.layout import MARK_MS, Batch, Users
 from conclave.cluster.operations.changes.writer import Piece, Writer
 from conclave.cluster.operations.destination.interface import Destination
 from conclave.node.client.etcd_client import ClientError, EtcdClient, Unreachable
+from conclave.node.client.token import REJECTED
 from conclave.node.proto import rpc
 
 BURST_S: Final = MARK_MS / 1e3
@@ -128,14 +130,18 @@ class Recorder:
         raise AssertionError
 
     def _try_members(self) -> Steps:
+        connect = cache(self._job.connect)  # a client keeps its token
         for self._endpoint in cycle(self._job.endpoints):  # noqa: B020
             timeout_s = REQUEST_S[min(self._failures, len(REQUEST_S) - 1)]
             try:
-                with self._job.connect(self._endpoint, timeout_s) as client:
+                with connect(self._endpoint, timeout_s) as client:
                     yield from self._follow(client)
-            except ClientError:
+            except ClientError as error:
                 self._failures += 1
                 self._seal()
+                if str(error).endswith(REJECTED):  # each attempt costs the member a password hash
+                    yield from self._await(lambda writer: writer.is_done)
+                    raise
                 has_tried_all = self._failures >= len(self._job.endpoints)
                 is_saved = self._writer is None or self._writer.is_done
                 if has_tried_all and is_saved and now_s() > self._served_s + PATIENCE_S:

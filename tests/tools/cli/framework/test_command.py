@@ -62,7 +62,7 @@ def sections_of(text: str) -> dict[str, list[str]]:
             "up",
             {
                 "Options": "nodes attach data ephemeral timeout retain ports from-snapshot"
-                " keep-revisions skip-hash-check rolling"
+                " identity keep-revisions skip-hash-check rolling"
             },
         ),
         (
