@@ -39,6 +39,7 @@ IDENTIFYING_FILES = ("cluster.json", "supervisor.log", WIPED, "supervisor.lock")
 """In the order of their deletion."""
 DOCUMENTS = (
     *("cluster", "ports", "peers", "started", "dashboard", "ephemeral", "services", "backups"),
+    *("recording", "unsaved", "verified"),
 )
 CLUSTER_FILES = frozenset(
     {

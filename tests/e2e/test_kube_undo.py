@@ -7,7 +7,7 @@ import pytest
 
 from tests.support.control_plane import NEEDS_ALL, ControlPlane
 from tests.support.polling import until
-from tests.support.recovery import document, follow
+from tests.support.recovery import document
 
 pytestmark = [pytest.mark.e2e, pytest.mark.long, NEEDS_ALL]
 MAPS = "/api/v1/namespaces/shop/configmaps"
@@ -34,12 +34,6 @@ def test_deleted_objects_return_and_a_later_change_stays(fresh, tmp_path):
     def restore(kind, *source):
         return ("kv", "restore", f"/registry/{kind}/shop/", "--prefix", *map(str, source))
 
-    def await_backup(wanted):
-        def has_it():
-            return any(s["revision"] >= wanted for s in cluster.client.snapshots()["snapshots"])
-
-        until(has_it, "a backup")
-
     def uids():
         return kubectl("get -n shop configmap/prices deployment/web -o jsonpath={..uid}")
 
@@ -64,8 +58,7 @@ def test_deleted_objects_return_and_a_later_change_stays(fresh, tmp_path):
         assert uids() == objects
         await_pods(2)
 
-        # The whole namespace is deleted, and only a backup has the history.
-        await_backup(good)
+        # The whole namespace is deleted, and only the backups have the history.
         kubectl("delete namespace shop")
         document(cluster, "compact")
         namespace = ("kv", "restore", "/registry/namespaces/shop", "--at", before)
@@ -73,7 +66,7 @@ def test_deleted_objects_return_and_a_later_change_stays(fresh, tmp_path):
             namespace,
             *(restore(k, "--at", before) for k in ("configmaps", "deployments")),
         ):
-            follow(cluster, cluster.home.document("-c", cluster.name, *words)["hint"] + " --yes")
+            assert document(cluster, *words, "--yes")["snapshot"]
 
         await_pods(2)
         assert uids() == objects

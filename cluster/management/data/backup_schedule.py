@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Final
 
 from conclave.cluster.host import boot_clock
 from conclave.cluster.management.data.backup_verifier import BackupVerifier
-from conclave.cluster.management.data.change_recording import FLUSH_S, ChangeRecording
+from conclave.cluster.management.data.change_recording import ChangeRecording
 from conclave.cluster.model.document import BackupsDocument, StatusDocument
 from conclave.cluster.model.errors import ClusterError
 from conclave.cluster.model.hints import AS_ROOT, for_cluster
@@ -43,6 +43,8 @@ EARLY_PAUSE_S_MAX: Final = 300.0
 """The pause before an early backup doubles with each one in a row, up to this."""
 RECORDER_WAIT_S: Final = 3.0
 """How long a due backup waits for the recorder to begin, so that its changes continue it."""
+FLUSH_S: Final = 3.0
+FLUSH_LOOK_S: Final = 0.01
 KILL_S: Final = 2.0
 
 
@@ -179,10 +181,12 @@ class BackupSchedule:
         supervisor, asked_s = self._supervisor, boot_clock.now_s()
         pages = filter(None, (node.page.status() for node in supervisor.nodes))
         reached = max((page.revision for page in pages), default=0)
-        await self._changes.flush()
-        while self._lacks_snapshot() and not self._error and boot_clock.now_s() < asked_s + FLUSH_S:
-            await asyncio.sleep(LOOK_S / 4)
-        if (found := self.document()) is None or self._saved_s >= asked_s:
+        while (found := self.document()) and self._saved_s < asked_s and self._can_save():
+            if boot_clock.now_s() > asked_s + FLUSH_S:
+                break
+            self._changes.hurry()
+            await asyncio.sleep(FLUSH_LOOK_S)
+        if found is None or self._saved_s >= asked_s:
             return found is not None
         # Without a quorum, nothing can be confirmed, but nothing is written either.
         if reached > self._revision or (found["error"] and supervisor.readiness.ready):
@@ -190,6 +194,15 @@ class BackupSchedule:
             text = f"the backups in {self._directory} may lack {lacks}"
             self._note(f"{text}: {found['error'] or 'the last changes were not saved in time'}")
         return False
+
+    def _can_save(self) -> bool:
+        """Whether it is worth waiting for the recorder, and for the snapshot that it needs."""
+        supervisor, report = self._supervisor, self._changes.report
+        if self._changes.failure or (report and report["error"]) or supervisor.stores_in_use:
+            return False
+        is_stuck = bool(self._error) or (supervisor.closing and self._attempt is None)
+        needs_more = report is None or self._lacks_snapshot()
+        return supervisor.readiness.ready and not (needs_more and is_stuck)
 
     def _note(self, text: str) -> None:
         from conclave.cluster.operations.changes.shortfall import note_unsaved  # few need it

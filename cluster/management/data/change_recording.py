@@ -23,8 +23,6 @@ RETRY_S: Final = (0.5, 2.0, 5.0, 30.0)
 """The pauses after failures in a row, such as a rejected password. The last value repeats."""
 NO_QUORUM_RETRY_S: Final = 5.0
 TRUST_EVERY_S: Final = 1.0
-FLUSH_S: Final = 3.0
-FLUSH_LOOK_S: Final = 0.01
 
 
 class ChangeRecording:
@@ -84,17 +82,10 @@ class ChangeRecording:
         self._must_end = True
         self._stop()
 
-    async def flush(self) -> bool:
-        """Have the changes saved now, and return whether that has succeeded in time."""
-        asked_s = now_s()
-        while self._nudge and self.report and not self.report["error"]:
-            if (self.report["saved_s"] or 0.0) >= asked_s:
-                return True
-            if now_s() > asked_s + FLUSH_S or not self._supervisor.readiness.ready:
-                break
+    def hurry(self) -> None:
+        """Have the changes saved now, if a recorder runs."""
+        if self._nudge is not None:
             self._nudge()
-            await asyncio.sleep(FLUSH_LOOK_S)
-        return False
 
     def tasks(self) -> list[asyncio.Task[None]]:
         """The one that has to be cancelled at the end."""

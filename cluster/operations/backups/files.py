@@ -114,21 +114,21 @@ def receive_in(pieces: Iterable[bytes], directory: Path) -> tuple[SnapshotFile, 
 
 
 def add(
-    snapshot: SnapshotFile, label: Label, destination: Destination, data: Path, encrypt_to: str
+    snapshot: SnapshotFile, label: Label, destination: Destination, scratch: Path, encrypt_to: str
 ) -> Backup:
     """Write a scheduled backup under an unused name, in a block of `writing`.
 
-    It is compressed and read back, and only then encrypted. Drafts that the destination must not or
-    cannot hold are in the data directory.
+    It is compressed and read back, and only then encrypted.
+
+    Args:
+        scratch: for the drafts. It is the destination, if that is a directory without encryption.
     """
     prefix, name, file_sha256 = f"{label.cluster}-{label.home}.", label.name, ""
     with ExitStack() as drafts:
-        file, path = drafts.enter_context(
-            _unfinished(plain_directory(destination, data, encrypt_to), prefix)
-        )
+        file, path = drafts.enter_context(_unfinished(scratch, prefix))
         _compress(snapshot, label.header(), file, Path(path))
         if encrypt_to:
-            check_room("the backup", directory := destination.path or data, file.tell())
+            check_room("the backup", directory := destination.path or scratch, file.tell())
             plain, (file, path) = file, drafts.enter_context(_unfinished(directory, prefix))
             plain.seek(0)
             encrypt(plain, file, encrypt_to)
@@ -140,11 +140,6 @@ def add(
         size = os.path.getsize(path)
         destination.adopt(Path(path), name)
     return Backup(f"{destination.location}/{name}", label, size, file_sha256=file_sha256)
-
-
-def plain_directory(destination: Destination, data: Path, encrypt_to: str) -> Path:
-    """Where a scheduled backup has its temporary files that are not encrypted."""
-    return data if encrypt_to or destination.path is None else destination.path
 
 
 def _compress(snapshot: SnapshotFile, header: bytes, file: IO[bytes], path: Path) -> None:

@@ -11,7 +11,7 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Callable
-from contextlib import AbstractContextManager, suppress
+from contextlib import AbstractContextManager, ExitStack, suppress
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Final, NamedTuple, TypedDict
@@ -22,12 +22,12 @@ from conclave.cluster.directories.missing import mount_point
 from conclave.cluster.host.event import rfc3339
 from conclave.cluster.host.ownership import make_folder
 from conclave.cluster.host.refusal import FULL
-from conclave.cluster.model.backup import ListedSnapshot
+from conclave.cluster.model.backup import ListedSnapshot, is_s3
 from conclave.cluster.model.errors import Degraded
 from conclave.cluster.operations.backups import files, lineage
 from conclave.cluster.operations.backups.catalogue import listed
 from conclave.cluster.operations.backups.compression import has_content
-from conclave.cluster.operations.backups.label import SUFFIXES, Backup, Label
+from conclave.cluster.operations.backups.label import ENVELOPE_SUFFIX, SUFFIXES, Backup, Label
 from conclave.cluster.operations.backups.newest import Newest
 from conclave.cluster.operations.backups.record import (
     ELSEWHERE,
@@ -46,7 +46,9 @@ from conclave.cluster.operations.changes.bookmark import read_bookmark
 from conclave.cluster.operations.changes.layout import FOLDER, recording_prefix
 from conclave.cluster.operations.destination.encryption import Identity
 from conclave.cluster.operations.destination.interface import destination_at
+from conclave.cluster.operations.stores.scratch import Scratch
 from conclave.cluster.settings.backups import check_outside
+from conclave.cluster.settings.config import ClusterPaths
 from conclave.node.errors import ConfigError
 from conclave.node.storage.snapshot_file import SnapshotFile, Summary
 
@@ -89,11 +91,14 @@ def take(choose: Choose, settings: Settings) -> Outcome:
     Raises:
         ClusterError: that has failed, and no backup was deleted.
     """
-    with files.writing(f"a backup to {settings.location}", ELSEWHERE):
-        series = _Series(settings)
+    with files.writing(f"a backup to {settings.location}", ELSEWHERE), ExitStack() as stack:
+        scratch = Path(settings.location)
+        if settings.encrypt_to or is_s3(settings.location):
+            scratch = stack.enter_context(Scratch(ClusterPaths(settings.data, Path()))).path
+        series = _Series(settings, scratch)
         began = rfc3339(datetime.now(UTC))
         with choose() as member:
-            snapshot, summary = files.receive_in(member.pieces, series.scratch)
+            snapshot, summary = files.receive_in(member.pieces, scratch)
         newest, is_new = series.add(snapshot, summary, member.doubt)
     confirmed, outline = None if member.doubt else began, lineage.outline_of(snapshot)
     series.save_record(newest, outline, confirmed)  # the recorder looks for the file that it names
@@ -119,8 +124,9 @@ def take(choose: Choose, settings: Settings) -> Outcome:
 class _Series:
     """The backups of one cluster in one destination. The methods may raise `OSError`."""
 
-    def __init__(self, settings: Settings) -> None:
-        self._settings, data = settings, settings.data
+    def __init__(self, settings: Settings, scratch: Path) -> None:
+        """`scratch` is for the files that are not encrypted."""
+        self._settings, self._scratch, data = settings, scratch, settings.data
         self._destination = destination = destination_at(settings.location)
         if destination.path:
             check_outside(settings.location, data)
@@ -134,7 +140,6 @@ class _Series:
         self.warnings: list[str] = []
         self._damaged = {*self._record.damaged} & self._shelf.sizes.keys()
         """The names of those that a backup has found to be."""
-        self.scratch = files.plain_directory(destination, data, settings.encrypt_to)
         if destination.path:
             if not self._own():
                 check_mounted(self._record)
@@ -191,7 +196,7 @@ class _Series:
             quorum=not doubt,
             recording=self._recording,
         )
-        added = files.add(snapshot, label, self._destination, settings.data, settings.encrypt_to)
+        added = files.add(snapshot, label, self._destination, self._scratch, settings.encrypt_to)
         self.found.append(added)
         return added, True
 
@@ -220,7 +225,7 @@ class _Series:
         if backup.file_sha256 or (outline and not is_local):
             return outline if self._is_intact(backup) else None
         try:
-            return self._shelf.snapshot(backup, Identity(None), self.scratch)
+            return self._shelf.snapshot(backup, Identity(None), self._scratch)
         except (ConfigError, OSError) as error:
             if isinstance(error, OSError) and (error.errno in FULL or not is_local):
                 raise
@@ -260,10 +265,18 @@ class _Series:
             except OSError as error:
                 self.warnings.append(f"cannot delete {each.path}: {error.strerror}")
         try:
+            self._prune_envelopes()
             self._prune_changes(newest)
         except OSError as error:
-            self.warnings.append(f"cannot delete old changes: {error.strerror}")
+            self.warnings.append(f"cannot delete old files: {error.strerror}")
         return deleted
+
+    def _prune_envelopes(self) -> None:
+        """A backup that has failed may have left its label."""
+        end, sizes = f"-{self._writer[:6]}{SUFFIXES[1]}{ENVELOPE_SUFFIX}", self._shelf.sizes
+        labels = (name for name in sizes if name.endswith(end))
+        if left := [name for name in labels if name.removesuffix(ENVELOPE_SUFFIX) not in sizes]:
+            self._destination.delete(left)
 
     def _prune_changes(self, newest: Backup) -> None:
         """A recording that has begun during this backup has no snapshot yet, and stays."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Collection, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
@@ -126,15 +127,17 @@ class Shelf:
         return content
 
     def batches(self, file: ChangeFile, identity: Identity) -> Iterator[Batch]:
-        """The content of a file of changes."""
+        """The content of a file of changes. It is read and checked at once, and then unpacked one
+        batch at a time."""
         content, path = self.stored(file), self.path_of(file.name)
         if file.is_encrypted:
             identity.decrypt(BytesIO(content), plain := BytesIO(), path)
             content = plain.getvalue()
         try:
-            yield from batches_in(content)
+            deque(batches_in(content), 0)
         except ValueError as error:
             raise ConfigError(f"{path} is corrupt: {error}") from error
+        return batches_in(content)
 
 
 def unpacked(

@@ -49,7 +49,7 @@ def read_bookmark(data: Path, location: str, encrypt_to: str | None) -> Bookmark
 
 def write_bookmark(data: Path, bookmark: Bookmark) -> None:
     """Raises `OSError`."""
-    with replacing(data / NAME, sync=False) as file:
+    with replacing(path := data / NAME, sync=False, draft=path.with_suffix(".new")) as file:
         file.write(msgspec.json.encode(bookmark))
 
 

@@ -215,16 +215,16 @@ class _Check:
 
         return Replay(base, batches(), until)
 
-    def _batches_of(self, file: ChangeFile) -> list[Batch] | None:
+    def _batches_of(self, file: ChangeFile) -> Iterator[Batch] | None:
         self._read.add(file)
         return self._noting(self._shelf.path_of(file.name), self._check_file, file)
 
-    def _check_file(self, file: ChangeFile) -> list[Batch] | None:
+    def _check_file(self, file: ChangeFile) -> Iterator[Batch] | None:
         if file.is_encrypted and not self._identity.path:
             self._encrypted += 1
             self._shelf.stored(file)
             return None
-        return list(self._shelf.batches(file, self._identity))
+        return self._shelf.batches(file, self._identity)
 
     def _check_files(self, recording: str) -> None:
         files = [each for each in current(self._shelf.changes(recording)) if each not in self._read]

@@ -26,6 +26,7 @@ class Schedule:
         self.data, self.directory = data, directory
         self.encrypt_to = ""
         data.mkdir(exist_ok=True)
+        (data / "cluster.json").touch()
 
     def take(self, keys, *, value=b"v", keep=2, doubt="", **options):
         """Back up a history that has written one key after the other."""
