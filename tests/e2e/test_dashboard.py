@@ -359,7 +359,7 @@ def test_past_drill_shows_its_outage_its_report_and_its_replay(
 
     page.get_by_role("link", name="Drills").click()
     row = page.get_by_role("row", name=name)
-    expect(row).to_contain_text(re.compile(r"clients \d+ ms"))
+    expect(row).to_contain_text(re.compile(r"clients [\d.]+ m?s"))
     expect(row).to_contain_text("warning: no message")
     with page.context.expect_page() as opened:
         row.get_by_role("button", name="Open").click()

@@ -172,6 +172,8 @@ def test_deletion_spares_a_value_that_changed_during_the_question(
 
     expect(page.locator("#notices")).to_contain_text("Nothing was deleted.")
     assert stored(client, b"spared") == [(b"newer", 0)]
+    expect(page.get_by_label("New value")).to_have_value("newer")
+    expect(button(page, "Overwrite it")).to_be_hidden()
 
 
 def test_one_of_many_keys_is_in_view_and_found_by_a_part(page: Page, client: EtcdClient) -> None:

@@ -13,6 +13,12 @@ export function milliseconds(value) {
   return `${value < 10 ? value.toFixed(1) : Math.round(value)} ms`;
 }
 
+// A measured time with three digits, as in the reports of the command line: 231 ms, 3.54 s, 31.2 s.
+export function measured(value) {
+  if (value < 999.5) return value ? milliseconds(value) : "0 ms";
+  return value < 99950 ? `${(value / 1000).toFixed(value < 9995 ? 2 : 1)} s` : duration(value);
+}
+
 // 72 s, 5 min, 3 h, 2 d: the largest unit with a number above one.
 export function duration(value) {
   if (value === null || value === undefined) return NONE;

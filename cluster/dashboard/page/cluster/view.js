@@ -66,11 +66,12 @@ export function open(place, context) {
 
 function sentence(status) {
   const { quorum, elections } = status;
+  const hasSeenLeader = status.leader || status.leaderless_ms;
   return [
-    `${status.leader ?? "no node"} is the leader in term ${count(status.term)}`,
+    `${status.leader ?? "no node"} is the leader${status.term ? ` in term ${count(status.term)}` : ""}`,
     `${quorum.up} of ${quorum.voters} voters up, ${quorum.needed} needed`,
-    `${count(status.commit)} entries committed`,
-    `${elections} ${elections === 1 ? "election" : "elections"}, ${duration(status.leaderless_ms)} without a leader`,
+    status.commit && `${count(status.commit)} entries committed`,
+    hasSeenLeader && `${elections} ${elections === 1 ? "election" : "elections"}, ${duration(status.leaderless_ms)} without a leader`,
     `up for ${duration(status.uptime_ms)}`,
-  ].join(" · ");
+  ].filter(Boolean).join(" · ");
 }

@@ -1,22 +1,23 @@
 // The table of past drills, with what each cost clients and services.
 
 import { align, make, scroll, section, write } from "../dom.js";
-import { dateAndClock, duration, milliseconds } from "../format.js";
+import { dateAndClock, duration, measured } from "../format.js";
 
 const COLUMNS = ["Started", "Drill", "Outcome", "Longest outage", "Duration", "Nodes", "Seed", "Report"];
 
 const KINDS = { passed: "good", void: "" };
+const WORDS = { void: "inconclusive", budget: "over budget" };
 
 export function makeReports({ session, notify }) {
   const body = make("tbody");
   const head = make("thead", {}, make("tr", {}, COLUMNS.map((name) => make("th", { scope: "col" }, name))));
-  const note = make("p.note");
+  const note = make("p.note", {}, "loading reports …");
   const element = section("reports", "Reports", note, scroll("Reports", make("table.reports", {}, head, body)));
 
   function makeRow(report) {
     const view = make("button", { type: "button", onclick: () => openReport(report.run) }, "Open");
     const remarks = [report.reason, ...report.warnings.map((text) => `warning: ${text}`), report.more_warnings && `${report.more_warnings} more in the report`].filter(Boolean).map((text) => make("p.note", {}, text));
-    const outcome = make("td", { "data-kind": KINDS[report.outcome] ?? "bad" }, report.outcome === "void" ? "inconclusive" : report.outcome, remarks);
+    const outcome = make("td", { "data-kind": KINDS[report.outcome] ?? "bad" }, WORDS[report.outcome] ?? report.outcome, remarks);
     const cells = [outageText(report), duration(report.duration_ms), report.nodes, report.seed].map((value) => make("td", {}, `${value}`));
     return make("tr", {}, make("td", {}, dateAndClock(report.began)), make("th", { scope: "row" }, report.name), outcome, cells, make("td", {}, view, " ", make("a", { href: replayOf(report) }, "Replay")));
   }
@@ -49,5 +50,5 @@ export const replayOf = ({ run }) => `#/replay?${new URLSearchParams({ run })}`;
 function outageText({ unavailable_max_ms, services }) {
   const clients = unavailable_max_ms === null ? [] : [["clients", unavailable_max_ms]];
   const rows = [...clients, ...Object.entries(services)];
-  return rows.map(([name, value]) => `${name} ${milliseconds(value)}`).join(", ") || "-";
+  return rows.map(([name, value]) => `${name} ${value === null ? "-" : measured(value)}`).join(", ") || "-";
 }

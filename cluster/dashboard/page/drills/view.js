@@ -10,7 +10,7 @@ import { makeRing } from "../picture/ring.js";
 const ASK_MS = 500;
 const OUTCOMES = {
   0: "passed",
-  10: "budget exceeded",
+  10: "over budget",
   11: "a check failed",
   12: "inconclusive",
   13: "aborted",

@@ -12,15 +12,16 @@ import { SHOWN_MAX } from "./value.js";
 const CONFLICT = "Conflict: another client has changed the key. Nothing was written.";
 
 export function makeEditor({ notify }, keyspace, remove, onWritten) {
-  const area = make("textarea", { rows: 6, "aria-label": "New value" });
+  const area = make("textarea", { rows: 6, "aria-label": "New value", onfocus: () => (isDeleting = false) });
   const [note, problem] = [make("p.note"), make("p.problem", { role: "alert" })];
   const button = (text, onclick) => make("button", { type: "button", onclick }, text);
   const save = button("Write", () => put(base));
-  const erase = button("Delete", () => remove(latest));
+  const erase = button("Delete", () => ((isDeleting = true), remove(latest)));
   const load = button("Load the new value", () => (rebase(), redraw()));
   const overwrite = button("Overwrite it", () => put(latest));
   const element = make("div.editor", { hidden: true }, area, make("p.filter", {}, save, erase, load, overwrite), problem, note);
   let [key, mayWrite, isAllowed, isBusy, obstacle] = [null, false, false, false, ""];
+  let isDeleting = false; // the user has chosen "Delete", and has not returned to the text
   let base, latest; // null = the key does not exist; undefined = it was not read yet
 
   function rebase() {
@@ -72,13 +73,13 @@ export function makeEditor({ notify }, keyspace, remove, onWritten) {
     element,
     // Forget the previous key.
     begin(chosen) {
-      [key, base, latest] = [chosen, undefined, undefined];
+      [key, base, latest, isDeleting] = [chosen, undefined, undefined, false];
       redraw();
     },
     // The key's present record. Without a draft, a deletion or a creation is no conflict.
     follow(record) {
       const hasDraft = base !== undefined && !obstacle && fromText(area.value) !== (base?.value ?? "");
-      const isEditing = hasDraft || (isAllowed && base && record);
+      const isEditing = hasDraft || (isAllowed && !isDeleting && base && record);
       latest = record;
       if (!isEditing) rebase();
       redraw();
