@@ -20,6 +20,7 @@ from conclave.wording import counted
 
 TOLERANT_SIZE = 3
 """The smallest cluster that can elect a leader while one member is down."""
+HEAL_HINT = "add a 'heal' step before the wait, or 'for' to the partition"
 NEEDS_LEADER = frozenset({NEW_LEADER, "leader", "ready", "healthy", "converged"})
 
 
@@ -44,6 +45,11 @@ class ExpectedState:
     paused_since: str = ""
     split_since: str = ""
     """A partition leaves no group a majority."""
+    cut_since: str = ""
+    """A partition separates some nodes from the others."""
+    may_be_down: bool = False
+    has_writes: bool = False
+    """The load writes, so a node that is cut off falls behind."""
     has_compacted: bool = False
 
     def candidates(self, leader: int = 0) -> list[Candidate]:
@@ -60,7 +66,8 @@ class ExpectedState:
     def forget_faults(self) -> None:
         """Note a step that may have repaired anything."""
         self.all_may_run()
-        self.split_since = ""
+        self.split_since = self.cut_since = ""
+        self.may_be_down = True
 
     def repair(self, step: Resume | Heal) -> None:
         """Note a step that resumes nodes, and starts none."""
@@ -69,7 +76,7 @@ class ExpectedState:
         if step in (Resume(), Heal()):
             self.may_be_paused = False
         if isinstance(step, Heal):
-            self.split_since = ""
+            self.split_since = self.cut_since = ""
 
     def bring_back(self, names: Collection[str]) -> None:
         """Note that these nodes may run again."""
@@ -122,6 +129,9 @@ class ExpectedState:
             raise BadRequest(f"a node has been down since {self.down_since}", hint=repair)
         if until == "converged" and self.paused_since:
             raise BadRequest(f"a node has been paused since {self.paused_since}", hint=repair)
+        falls_behind = self.has_writes and not self.may_be_down  # a dead node does not count
+        if self.cut_since and (until == "healthy" or (until == "converged" and falls_behind)):
+            raise BadRequest(f"a node has been cut off since {self.cut_since}", hint=HEAL_HINT)
         if until == COMPACTED and not self.has_compacted:
             raise BadRequest("no earlier step compacts", hint="add a 'compact' step before it")
         if found := NODE.fullmatch(until):
@@ -136,7 +146,7 @@ class ExpectedState:
         if self.split_since:
             raise BadRequest(
                 f"no leader can be elected: {self.split_since} leaves no group a quorum",
-                hint="add a 'heal' step before the wait, or 'for' to the partition",
+                hint=HEAL_HINT,
             )
         if size - self.down_min <= size // 2:
             raise BadRequest(

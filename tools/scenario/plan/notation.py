@@ -9,6 +9,7 @@ reports, the JSON Schema and the reference.
 
 from __future__ import annotations
 
+import operator
 import types
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -16,6 +17,7 @@ from functools import cache
 from typing import Annotated, Any, Final, Literal, TypeVar, Union, get_args, get_origin
 
 import msgspec
+import msgspec.inspect
 
 from conclave.duration import parse_duration
 from conclave.tools.scenario.errors import BadDrill
@@ -24,6 +26,7 @@ from conclave.tools.scenario.plan.yaml_value import YamlValue
 from conclave.tools.settings.quantity import parse_offset, parse_rate, parse_share, parse_size
 
 Value = TypeVar("Value", bound=msgspec.Struct)
+BOUNDS = {"gt": "more than", "ge": "at least", "lt": "less than", "le": "at most"}
 UNITS: Final = ("_ms", "_bytes")
 RATES: Final = frozenset({"rate", "linearizable", "serializable", "operations_min"})
 SHARES: Final = frozenset(
@@ -216,7 +219,22 @@ def _read(annotation: Any, name: str, source: YamlValue) -> Any:
         if text not in get_args(kind):
             raise source.unknown("value", text, get_args(kind))
         return text
-    return text if kind is str else _read_number(kind, name, text, source)
+    if kind is str:
+        return text
+    number = _read_number(kind, name, text, source)
+    _check_range(number, annotation, name, source)
+    return number
+
+
+def _check_range(number: float, annotation: Any, name: str, source: YamlValue) -> None:
+    """Check the bounds of a field's type, and name the broken one in the notation of files."""
+    info = msgspec.inspect.type_info(annotation)
+    for each in getattr(info, "types", (info,)):
+        for relation, words in BOUNDS.items():
+            bound = getattr(each, relation, None)
+            if bound is not None and not getattr(operator, relation)(number, bound):
+                written = quantity_of(name).write(bound)
+                raise source.wrong(f"{source.text()!r} must be {words} {written}")
 
 
 def _read_number(kind: Any, name: str, text: str, source: YamlValue) -> Any:

@@ -21,7 +21,10 @@ import msgspec
 from conclave.cluster.client.client import RESTORE_MS, ROLLING_MS
 from conclave.cluster.client.patience import IDLE_MS
 from conclave.cluster.management import params as api
+from conclave.cluster.management.process_commands import signal_of
+from conclave.cluster.model.errors import BadRequest
 from conclave.cluster.model.params import ignore_case
+from conclave.cluster.process.process import HARMLESS
 
 COMMAND_MS = 10_000.0
 """The longest time of one call on a busy machine. Part of the lifetime that faults get."""
@@ -35,6 +38,11 @@ NODE_STARTS = frozenset({"node.starting", "service.starting", "member.removed"})
 
 class Step(msgspec.Struct, frozen=True, kw_only=True):
     """One entry of `steps` or `always`."""
+
+    @property
+    def duration_ms(self) -> int | None:
+        """The time after which the step's fault ends by itself; None = it has no such time."""
+        return None
 
     def longest_ms(self) -> float:
         """Return how long the step may take at most."""
@@ -60,12 +68,24 @@ class Command(Step, frozen=True, kw_only=True):
     def __post_init__(self) -> None:
         ignore_case(self)
 
+    @property
+    def duration_ms(self) -> int | None:
+        return getattr(self, self.duration_field, None)
+
     def params(self, lifetime_ms: float) -> dict[str, Any]:
-        """Return the parameters of the call. A fault without a duration gets `lifetime_ms`."""
+        """Return the parameters of the call. A fault without a duration gets `lifetime_ms`.
+
+        Raises:
+            BadRequest: the fault would end as it begins.
+        """
+        if getattr(self, "for_ms", None) == 0:
+            raise BadRequest(
+                "'for' must be longer than 0", hint="without 'for', the fault lasts until the end"
+            )
         names = [name for name in self.__struct_fields__ if name not in self.local_fields]
         params = {name: getattr(self, name) for name in names}
-        if self.duration_field:
-            params[self.duration_field] = params[self.duration_field] or round(lifetime_ms)
+        if self.duration_field and self.duration_ms is None:
+            params[self.duration_field] = round(lifetime_ms)
         return params
 
     def longest_ms(self) -> float:
@@ -92,8 +112,13 @@ class Kill(api.Kill, Command, frozen=True):
     end_events: ClassVar[frozenset[str]] = NODE_STARTS
     must_change: ClassVar[bool] = True
 
+    @property
+    def is_harmless(self) -> bool:
+        """Whether its signal does not end a process."""
+        return signal_of(self) in HARMLESS
+
     def params(self, lifetime_ms: float) -> dict[str, Any]:
-        if self.lose_disk:  # the node cannot start again
+        if self.lose_disk or self.is_harmless:  # the node cannot start again, or keeps running
             return super().params(0) | {"restart_after_ms": self.restart_after_ms}
         # A rolling kill starts each node again at once.
         return super().params(0 if self.rolling else lifetime_ms)
@@ -229,7 +254,8 @@ class Exec(Shell, frozen=True, kw_only=True):
     timeout_ms: float = 60_000.0
     """The command is killed after this time, and the step fails."""
     allow_failure: bool = False
-    """Accept any exit code. `conclave explore` then does not retry the command after a fault."""
+    """Accept any exit code. A command that fails does not count as a test. `conclave explore` does
+    not retry the command after a fault."""
 
 
 class Expect(Shell, frozen=True, kw_only=True):

@@ -30,7 +30,6 @@ from conclave.cluster.model.names import NAME
 from conclave.cluster.model.params import parse_params
 from conclave.cluster.model.selector import resolve
 from conclave.cluster.model.service_settings.validation import TAKEN_NAME
-from conclave.cluster.process.process import HARMLESS
 from conclave.cluster.settings.config import ClusterConfig
 from conclave.tools.kube.control_plane.part import APISERVER, FAKE_NODES, FAKE_NODES_PATTERN, PARTS
 from conclave.tools.scenario.errors import BadDrill
@@ -84,8 +83,9 @@ ROUNDS_MAX: Final = 3
 FAULT_EXAMPLES: Final[Mapping[type[Step], str]] = {
     Link: "for example link: {ways: n1-n2, block: true}; or use delay, loss or profile",
     Slow: "for example slow: {nodes: n1, cpu: 20%}; or use fsync, disk or clock",
+    Failpoint: "for example action: sleep, sleep: 200ms",
 }
-"""Hints for steps without a fault. Those of the supervisor show command-line options."""
+"""Hints for steps without a valid fault. Those of the supervisor show command-line options."""
 
 
 def validate_drill(drill: Drill, names: Sequence[str], *, has_learners: bool = False) -> None:
@@ -99,7 +99,9 @@ def validate_drill(drill: Drill, names: Sequence[str], *, has_learners: bool = F
     except BadRequest as error:
         raise BadDrill(f"services: {error.message}", hint=error.hint, data=error.data) from error
     services = service_selectors(drill.services) | _kube_names(drill)
-    expected = ExpectedState(list(names), services, is_known=not has_learners)
+    expected = ExpectedState(
+        list(names), services, is_known=not has_learners, has_writes=drill.workload.rate > 0
+    )
     for number, step in enumerate(drill.setup):
         if not isinstance(step, Shell | Wait | Sleep):
             raise BadDrill(
@@ -258,7 +260,7 @@ def _check_step(step: Step, path: str, expected: ExpectedState) -> None:
 
 def _hint(step: Step, error: ClusterError) -> str:
     """Return the hint of an error in the words of drill files."""
-    if error.hint.startswith("for example --"):
+    if error.hint.startswith("for example "):
         return FAULT_EXAMPLES.get(type(step), error.hint)
     return error.hint.replace(HINT, f"{NEW_LEADER}, {COMPACTED}, {HINT}")
 
@@ -267,6 +269,8 @@ def _check_single(step: Step, path: str, expected: ExpectedState) -> None:
     nodes = [_resolve_names(selector, expected) for selector in getattr(step, "nodes", ())]
     named = None if None in nodes else [name for names in nodes if names for name in names]
     _check_parameters(step, expected)
+    if step == Start() or isinstance(step, Kill | Stop | Slow | Failpoint):
+        expected.may_be_down = step != Start()
     match step:
         case Kill() | Stop() | Pause():
             _check_hit(step, named, path, expected)
@@ -295,10 +299,10 @@ def _check_hit(
 ) -> None:
     """`named` has the step's nodes; None = they are known only when it runs."""
     loses_disk = isinstance(step, Kill) and step.lose_disk  # also for nodes that are down
-    is_harmless = isinstance(step, Kill) and signal_of(step) in HARMLESS
+    is_harmless = isinstance(step, Kill) and step.is_harmless
     if named and expected.down.keys() >= {*named} and not (loses_disk or is_harmless):
         raise BadRequest(f"{named[0]} has been down since {expected.down[named[0]]}")
-    ends = any(getattr(step, name, None) for name in ("restart_after_ms", "rolling", "for_ms"))
+    ends = step.duration_ms is not None or getattr(step, "rolling", False)
     if not (ends or is_harmless):
         pauses = isinstance(step, Pause)
         expected.take_down(_words(step.nodes), path, pauses=pauses, adds=not loses_disk)
@@ -395,6 +399,8 @@ def _check_majority(step: Partition, path: str, expected: ExpectedState) -> None
     groups.append(set(expected.names).difference(*groups))  # nodes in no group form one more
     largest = len(expected.names) if step.shape else max(map(len, groups))
     expected.split_since = ""
+    if largest < len(expected.names) and step.for_ms is None and not step.one_way:
+        expected.cut_since = path
     if largest > len(expected.names) // 2 or step.one_way:
         return
     if step.for_ms is None:

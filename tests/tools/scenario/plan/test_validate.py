@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from conclave.node.faults.failpoint_list import POINTS
 from conclave.tools.scenario.errors import BadDrill
 from conclave.tools.scenario.plan.file import read_drill
 from conclave.tools.scenario.plan.validate import (
@@ -28,7 +29,6 @@ NAMES = ["n1", "n2", "n3"]
         ("{link: n1-n2}", "steps[0] link n1-n2: specify at least one fault for the link"),
         ("{link: {ways: client-n2, duplicate: 5%}}", "steps[0] link client-n2 duplicate 5%: --dup"),
         ("{slow: n1}", "steps[0] slow n1: specify what to slow down"),
-        ("{slow: {nodes: n1, cpu: 100%}}", "steps[0] slow n1 cpu 100%: slow: Expected `float` < 1"),
         (
             "{kill: {nodes: n1, signal: STOP}}",
             "steps[0] kill n1 signal STOP: cannot kill with SIGSTOP",
@@ -115,6 +115,8 @@ def test_wait_for_an_impossible_leader_is_refused(size: int) -> None:
         ("{kill: any}, {wait: healthy}", "a node has been down since steps[0]"),
         ("{pause: any}, {wait: converged}", "a node has been paused since steps[0]"),
         ("{kill: n1}, {wait: node n1=running}", "n1 has been down since steps[0]"),
+        ("{partition: minority}, {wait: converged}", "has been cut off since steps[0]"),
+        ("{partition: n1}, {wait: healthy}", "has been cut off since steps[0]"),
         ("{wait: node n9=down}", "no node matches 'n9'"),
         ("{wait: compacted}", "no earlier step compacts"),
         ("{wait: {until: ready, for: 1m}}", "'for' is longer than 'timeout'"),
@@ -138,6 +140,7 @@ def test_wait_that_cannot_end_is_refused(steps: str, said: str) -> None:
         "{pause: [n1, n2]}, heal, {pause: n1}",
         "{kill: majority}, {exec: ./repair.sh}",
         "{kill: {nodes: all, restart_after: 1s}}",
+        "{kill: {nodes: all, restart_after: 0s}}",
         "{kill: {nodes: all, signal: WINCH}}",
         "{repeat: 1, kill: leader}",
         "add, add, {kill: [n1, n2]}",
@@ -237,3 +240,38 @@ def test_what_a_service_cannot_do_or_show_is_refused(keys: str, step: str, said:
 
     with pytest.raises(BadDrill, match=said):
         validate_drill(drill, NAMES)
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "steps: [{partition: minority}, heal",
+        "steps: [{partition: {groups: minority, for: 1s}}",
+        "steps: [{partition: {groups: n1, one_way: true}}",
+        "steps: [{partition: n1}, {kill: n1}",
+        "steps: [{partition: client}",
+        "workload: {rate: 0}\nsteps: [{partition: n1}",
+    ],
+)
+def test_wait_for_a_possible_convergence_is_accepted(text: str) -> None:
+    validate_drill(read_drill(f"{text}, {{wait: converged}}]", "x.yaml", {}), NAMES)
+
+
+@pytest.mark.parametrize(
+    ("step", "said"),
+    [
+        ("slow: {nodes: n2, cpu: 100%}", "'100%' must be less than 100%"),
+        ("slow: {nodes: n2, clock_rate: 20}", "'20' must be at most 10"),
+        ("pause: {nodes: n2, for: 0s}", "'for' must be longer than 0"),
+        ("partition: {groups: n2, for: 0s}", "'for' must be longer than 0"),
+        (
+            f"failpoint: {{point: {next(iter(POINTS))}, nodes: n1, action: sleep, sleep: 0ms}}",
+            "action: sleep, sleep: 200ms",
+        ),
+    ],
+)
+def test_wrong_value_is_explained_in_the_words_of_the_file(step: str, said: str) -> None:
+    with pytest.raises(BadDrill) as caught:
+        validate_drill(read_drill(f"steps: [{{{step}}}]", "x.yaml", {}), NAMES)
+
+    assert said in f"{caught.value.message} {caught.value.hint}"
