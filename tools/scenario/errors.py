@@ -50,5 +50,9 @@ class ExecFailed(ClusterError):
         self.ending, self.output, self.is_cut = ending or message, output, is_cut
 
 
+class ExecNotRun(ExecFailed):
+    """A command of the drill was not found, or is not executable."""
+
+
 class ExecKilled(ExecFailed):
     """A command of the drill timed out."""

@@ -7,18 +7,23 @@ from math import inf
 from statistics import median
 from typing import Final
 
+from msgspec.structs import replace
+
 from conclave.tools.drill.judge.service import ServiceRun
+from conclave.tools.drill.report.coverage import OF_FAULTS, why_unchecked
 from conclave.tools.drill.report.document import UNKNOWN, BudgetLine, Report, write_gaps
 from conclave.tools.scenario.measure.leaders import TWO_LEADERS_MS
 from conclave.tools.scenario.plan.drill import Budget
 from conclave.tools.scenario.plan.service import ServiceBudget
-from conclave.wording import format_compared, same_decimals
+from conclave.wording import format_compared, format_measured, same_decimals
 
 INFINITE: Final = inf
 
 
 def budget_lines(budget: Budget, report: Report) -> Iterator[BudgetLine]:
-    """Yield a line for each limit of the cluster's budget."""
+    """Yield a line for each limit of the cluster's budget. If no fault has affected the cluster,
+    the whole run counts as one fault.
+    """
     failovers, operations = report.failovers, report.operations
     ended = {each.number for each in report.injections if each.ended_ms is not None}
     recoveries = [
@@ -26,20 +31,48 @@ def budget_lines(budget: Budget, report: Report) -> Iterator[BudgetLine]:
         for each in failovers
         if each.injection in ended
     ]
-    late = [each.p99_ms for each in report.load if (each.phase, each.kind) == ("during", "write")]
-    elections = [each.elections for each in failovers]
+    late = [
+        each.p99_ms
+        for each in report.load
+        if each.kind == "write" and (each.phase == "during" or not failovers)
+    ]
+    elections = [each.elections for each in failovers] or [len(report.unexplained_elections)]
+    outages = [each.unavailable_ms for each in failovers] or [report.unavailable_max_ms]
     tried = operations.acked + operations.failed + operations.unknown
     figures: Mapping[str, float | None] = {
         "unavailable_max_ms": report.unavailable_max_ms,
-        "unavailable_p50_ms": median([each.unavailable_ms for each in failovers] or [0.0]),
+        "unavailable_p50_ms": median(outages),
         "unavailable_total_ms": sum(report.write_gaps_ms),
         "recover_max_ms": max(recoveries, default=0.0),
-        # Elections are counted in the supervisor's events. A foreign etcd has none.
-        "elections_max": max(elections, default=0) if report.events else None,
+        # Elections are counted in the supervisor's events. A foreign etcd has no supervisor.
+        "elections_max": max(elections) if report.events or report.before else None,
         "write_p99_max_ms": max(late, default=INFINITE if failovers else 0.0),
         "failed_max": (operations.failed + operations.unknown) / tried if tried else None,
     }
-    yield from _lines(budget, {**figures, **_disaster_figures(report)})
+    for line in _lines(budget, {**figures, **_disaster_figures(report)}):
+        whole_run = not failovers and line.name in OF_FAULTS - {"recover_max"}
+        yield _unless_unchecked(replace(line, whole_run=whole_run), budget, report)
+
+
+def _unless_unchecked(line: BudgetLine, budget: Budget, report: Report) -> BudgetLine:
+    """A limit is kept only if the run could have exceeded it."""
+    why = line.kept and (why_unchecked(report, line) or _below_threshold(line, budget, report))
+    return replace(line, found=UNKNOWN, kept=False, note=why) if why else line
+
+
+def _below_threshold(line: BudgetLine, budget: Budget, report: Report) -> str:
+    """Return why writes that do not count as outages may have exceeded a limit; "" = none did."""
+    if not line.name.startswith("unavailable_"):
+        return ""
+    slow_ms = report.uncounted_ms
+    if line.name == "unavailable_p50" and report.failovers:
+        slow_ms = median(max(each.unavailable_ms, each.uncounted_ms) for each in report.failovers)
+    if slow_ms <= getattr(budget, f"{line.name}_ms"):
+        return ""
+    return (
+        f"a write took {format_measured(report.uncounted_ms)}, but only responses slower than "
+        f"{format_measured(report.stall_ms)} count as an outage"
+    )
 
 
 def _disaster_figures(report: Report) -> dict[str, float | None]:

@@ -10,13 +10,14 @@
 A *target* is an etcd that others run. With a target, or after a refused step, aborted wins over
 void. An exceeded budget becomes void if the cluster might have kept it on a machine that is less
 busy. A known cause comes first among the reasons. A run that would pass is void if it has tested
-nothing.
+nothing, or could not check one of its limits.
 """
 
 from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator, Sequence, Set
+from functools import partial
 from math import inf
 from typing import Any, Final, Literal, NamedTuple, TypeVar
 
@@ -51,12 +52,14 @@ from conclave.tools.drill.judge.leader_loss import (
     unexplained_elections,
 )
 from conclave.tools.drill.judge.measure import (
+    STALL_MS,
     load_of,
     phases,
     probe_lateness_ms,
     samples_of,
     slices_of,
     stall_of,
+    uncounted_ms,
     windows_of,
 )
 from conclave.tools.drill.judge.resolve_unknown import compaction_gap
@@ -215,11 +218,17 @@ def judge_run(run: Run, history: History) -> Report:
     reasons = _with_cause(run, report, reasons)
     reasons += _unobserved_faults(run, lateness, report.duration_ms)
     faults, missed = sum(each.harmful for each in run.injections), _faults_after_command(run)
-    if not (run.void or run.aborted or run.exec_failed) and (why := _nothing_tested(run)):
+    is_complete = not (run.void or run.aborted or run.exec_failed)
+    if is_complete and (why := _nothing_tested(run)):
         reasons.append(Reason(Outcome.VOID, why))
     elif missed:
         warning = f"the command exited before fault {faults - missed + 1} of {faults}"
         report = replace(report, warnings=(warning, *report.warnings))
+    if is_complete:  # last, because another limit that was exceeded is a result
+        unchecked = (line for line in report.budget if line.note)
+        reasons += [
+            Reason(Outcome.VOID, f"{it.name} was not checked: {it.note}") for it in unchecked
+        ]
     outcome = reasons[0].outcome if reasons else Outcome.PASSED
     report = replace(
         report,
@@ -260,6 +269,10 @@ def measure_run(run: Run, history: History, lateness: Lateness | None = None) ->
         lateness = _lateness(run, history)
     windows = windows_of(samples, on_cluster, ended_ms, stall_ms, losses, leaderless_ms, lateness)
     unexplained = unexplained_elections(run.events, losses, ended_ms)
+    faults = {each.number: each for each in on_cluster if each.harmful}
+    slow = [each for each in samples if each.took_ms > STALL_MS]
+    uncounted = partial(uncounted_ms, slow, stall_ms=stall_ms, lateness=lateness)
+    failovers = failovers_of(samples, windows, on_cluster, run.events, ended_ms, losses, lateness)
     return Report(
         name=run.name,
         title=run.title,
@@ -284,9 +297,10 @@ def measure_run(run: Run, history: History, lateness: Lateness | None = None) ->
         command_exited_ms=run.command_exited_ms,
         probe_interval_ms=recording.interval_ms,
         stall_ms=stall_ms,
+        uncounted_ms=uncounted(list(faults.values())),
         injections=run.injections,
         failovers=tuple(
-            failovers_of(samples, windows, on_cluster, run.events, ended_ms, losses, lateness)
+            replace(each, uncounted_ms=uncounted([faults[each.injection]])) for each in failovers
         ),
         unexplained_elections=unexplained,
         windows=tuple(windows),
@@ -323,7 +337,8 @@ def _nothing_tested(run: Run) -> str:
         return NOTHING_TESTED if all(each.at_ms > exited_ms for each in tests) else ""
     if missed := next((each for each in faults if not each.between_members), None):
         return f"no fault had any effect (for example, {missed.label})"
-    return "" if any(each.verb in OTHER_TESTS for each in run.injections) else run.without_fault
+    others = [each for each in run.injections if each.verb in OTHER_TESTS]
+    return "" if any(not each.failed for each in others) else run.without_fault
 
 
 def _warnings(injections: Sequence[Injection]) -> Iterator[str]:
@@ -509,7 +524,11 @@ def _void_reasons(run: Run, report: Report) -> Iterator[Reason]:
     if not run.recording.settled:
         texts.append(f"the final state is not known: {run.recording.note}")
     texts += [f"{each.name}: {each.note}" for each in report.checks if each.result == "unknown"]
-    texts += [f"{line.name}: {UNKNOWN}" for line in report.budget if line.found == UNKNOWN]
+    texts += [
+        f"{line.name}: {UNKNOWN}"
+        for line in report.budget
+        if line.found == UNKNOWN and not line.note
+    ]
     return (Reason(Outcome.VOID, text) for text in texts)
 
 

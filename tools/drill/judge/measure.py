@@ -211,6 +211,22 @@ def windows_of(
     return sorted(windows, key=lambda window: window.began_ms)
 
 
+def uncounted_ms(
+    samples: Iterable[Sample], faults: Sequence[Injection], stall_ms: float, lateness: Lateness
+) -> float:
+    """Return the slowest write of the client that fails over which would be an outage on a fast
+    cluster, but is below `stall_ms`; 0 = none. Without faults, the whole run counts."""
+    spans = [(each.at_ms, each.ended_ms or inf) for each in faults] or [(0.0, inf)]
+    waits_ms = (
+        lateness.waited_ms(each.sent_ms, each.sent_ms + each.took_ms)
+        for each in samples
+        if STALL_MS < each.took_ms <= stall_ms
+        if each.acked and (each.client, each.kind) == (FAILOVER, "write")
+        if any(lo - each.took_ms < each.sent_ms < hi for lo, hi in spans)
+    )
+    return max((ms for ms in waits_ms if ms > STALL_MS), default=0.0)
+
+
 def _leaderless_ms(sample: Sample, loss: LeaderLoss) -> float:
     """Return how long an operation waited while no member led. No usual latency excuses that."""
     return min(sample.end_ms or inf, loss.led_ms) - max(sample.sent_ms, loss.lost_ms)

@@ -90,6 +90,8 @@ class Injection(msgspec.Struct, frozen=True, kw_only=True):
     idle: bool = False
     """The fault had no effect: it affected no message, connection, write, failpoint or running
     process. It counts for no metric."""
+    failed: bool = False
+    """The step is a command that failed with `allow_failure`. It does not count as a test."""
     between_members: bool = False
     """The fault was active only on links between members."""
     warning: str = ""
@@ -175,6 +177,8 @@ class Failover(msgspec.Struct, frozen=True, kw_only=True):
     """Why a phase is missing or is only an upper bound."""
     probe_late_ms: float = 0.0
     """The longest time that was left out of an outage, because the client itself did not run."""
+    uncounted_ms: float = 0.0
+    """As in the report, while this fault was active."""
 
 
 class Election(msgspec.Struct, frozen=True, kw_only=True):
@@ -268,6 +272,10 @@ class BudgetLine(msgspec.Struct, frozen=True, kw_only=True):
     """The measured value. Like `limit`, it is a string with its unit: "1.5s", "2"."""
     kept: bool
     """Whether the value was within the limit."""
+    whole_run: bool = False
+    """The limit is for each fault, but no fault affected the cluster. The run counts as one."""
+    note: str = ""
+    """Why the limit could not be checked."""
 
     @property
     def exceeded(self) -> bool:
@@ -600,6 +608,9 @@ class Report(msgspec.Struct, frozen=True, kw_only=True):
     """The interval between two writes of one client, and so the resolution of outages."""
     stall_ms: float = 100.0
     """A slower response counts as an outage. The limit is lower without a leader."""
+    uncounted_ms: float = 0.0
+    """The slowest write during a fault that is not an outage only because `stall_ms` was raised.
+    Without a fault, the whole run counts. 0 = there was none."""
     injections: tuple[Injection, ...] = ()
     """All steps that acted on the cluster."""
     failovers: tuple[Failover, ...] = ()

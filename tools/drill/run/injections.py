@@ -7,7 +7,7 @@ later step, its own duration, or another user who starts the node.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from math import inf
 from typing import Final
 
@@ -19,7 +19,9 @@ from conclave.tools.drill.report.document import Injection
 from conclave.tools.scenario.plan.step import (
     NODE_STARTS,
     Command,
+    Failpoint,
     InjectFault,
+    Link,
     Pause,
     Slow,
     step_name,
@@ -32,6 +34,10 @@ COUNTED: Final = frozenset({"link", "disk", "point"})
 """Kinds of faults that have an effect only if a message, a write or a failpoint is reached. The
 events `fault.hit` show that."""
 FOR_EVER_NS: Final = 1 << 62
+RETURNS: Final = NODE_STARTS | {"node.resumed", "service.resumed"}
+"""Events after which a fault can affect a node that was down or paused."""
+CLEAN_UP_MS: Final = 100.0
+"""A node that returns this shortly before a fault ends is not affected, as in `resume, heal`."""
 
 
 def injections(
@@ -43,16 +49,65 @@ def injections(
         events: with `at_ms`.
         members: the names of the nodes.
     """
-    ordered = sorted(done_steps, key=lambda done: done.at_ms)
+    ordered = _merge_repetitions(sorted(done_steps, key=lambda done: done.at_ms), events)
     return tuple(
         _injection(number, done, events, members) for number, done in enumerate(ordered, 1)
     )
+
+
+def timed_faults_left_ms(
+    done_steps: Iterable[DoneStep], events: Sequence[Event], now_ms: float
+) -> float:
+    """Return how long the faults with a duration still last; 0 = all have expired or were ended."""
+    left_ms = (
+        done.returned_ms + (done.step.duration_ms or 0) - now_ms
+        for done in done_steps
+        if done.nodes or done.faults
+        if done.returned_ms + (done.step.duration_ms or 0) > now_ms
+        if _ended_ms(done, events) is None
+    )
+    return max(left_ms, default=0.0)
+
+
+def _merge_repetitions(ordered: Sequence[DoneStep], events: Sequence[Event]) -> list[DoneStep]:
+    """Give the faults of a step that only repeats active faults to the steps that began them. Such
+    a step can prolong a fault, but is not one itself."""
+    repeated, merged = dict(_repetitions(events)), list(ordered)
+    owners: dict[int, int] = {}
+    """Fault → the place of the step that it belongs to."""
+    for place, done in enumerate(ordered):
+        earlier = [owners[repeated[each]] for each in done.faults if repeated.get(each) in owners]
+        # A fault with a count stays listed when it is used up.
+        has_count = isinstance(done.step, Link | Failpoint) and done.step.count > 0
+        if not earlier or len(earlier) < len(done.faults) or has_count:
+            owners |= dict.fromkeys(done.faults if done.is_fault else (), place)
+            continue
+        merged[place] = msgspec.structs.replace(done, is_fault=False)
+        for fault, owner in zip(done.faults, earlier, strict=True):
+            owners[fault] = owner
+            faults = (*merged[owner].faults, fault)
+            merged[owner] = msgspec.structs.replace(merged[owner], faults=faults)
+    return merged
+
+
+def _repetitions(events: Iterable[Event]) -> Iterator[tuple[int, int]]:
+    """Yield the ID of each fault that equals an active one, and the ID of that one."""
+    active: dict[int, tuple[object, ...]] = {}
+    for event in sorted(events, key=lambda event: event["at_ms"]):
+        if event["type"] in InjectFault.end_events:
+            active.pop(event["fault"], None)
+        elif event["type"] == "fault.set":
+            what = tuple(event.get(key) for key in ("kind", "target", "text"))
+            if equal := [fault for fault, other in active.items() if other == what]:
+                yield event["fault"], equal[0]
+            active[event["fault"]] = what
 
 
 def _injection(
     number: int, done: DoneStep, events: Sequence[Event], members: Collection[str]
 ) -> Injection:
     ended_ms = _ended_ms(done, events)
+    is_fault = isinstance(done.step, InjectFault) and done.is_fault
     return Injection(
         number=number,
         verb=step_name(done.step),
@@ -61,34 +116,49 @@ def _injection(
         harmful=done.is_fault,
         at_ms=_began_ms(done, events),
         ended_ms=ended_ms,
-        idle=isinstance(done.step, InjectFault) and _is_idle(done, events, ended_ms),
+        idle=is_fault and _is_idle(done, events, ended_ms, members),
+        failed=done.failed,
         between_members=_is_between_members(done, events, members),
         warning=done.warning,
         request=done.request,
     )
 
 
-def _is_idle(done: DoneStep, events: Sequence[Event], ended_ms: float | None) -> bool:
-    """Return whether a step has found nothing to impair, its nodes were down throughout, or all of
-    its faults count their hits and none had any."""
+def _is_idle(
+    done: DoneStep, events: Sequence[Event], ended_ms: float | None, members: Collection[str]
+) -> bool:
+    """Return whether a step has found nothing to impair, its nodes or an end of each of its links
+    were down or paused throughout, or all of its faults count their hits and none had any."""
     own = [event for event in events if event.get("fault") in done.faults]
+    until_ms = (ended_ms or inf) - CLEAN_UP_MS
+    inactive = done.inactive - {
+        event.get("node")
+        for event in events
+        if event["type"] in RETURNS and done.at_ms < event["at_ms"] < until_ms
+    }
+    # Members keep sending to a peer that is down, so these links have hits.
+    if _is_between_members(done, own, members) and not any(
+        map(inactive.isdisjoint, _ends(done, own))
+    ):
+        return True
     if not own or any(event["type"] == "fault.hit" for event in own):
         return not done.faults
-    has_started = any(
-        event["type"] in NODE_STARTS and done.at_ms < event["at_ms"] < (ended_ms or inf)
-        for event in events
-        if event.get("node") in done.nodes
-    )
-    return (done.were_down and not has_started) or all(each.get("kind") in COUNTED for each in own)
+    were_inactive = bool(done.nodes) and {*done.nodes} <= inactive
+    return were_inactive or all(each.get("kind") in COUNTED for each in own)
 
 
-def _is_between_members(done: DoneStep, events: Sequence[Event], members: Collection[str]) -> bool:
-    """Return whether a step has injected faults, and all of them on links such as `n1:n2`."""
-    links = [
+def _ends(done: DoneStep, events: Sequence[Event]) -> list[list[str]]:
+    """Return the node, or both ends of the link, of each fault of a step."""
+    return [
         event.get("target", "").split(":")
         for event in events
         if event["type"] == "fault.set" and event.get("fault") in done.faults
     ]
+
+
+def _is_between_members(done: DoneStep, events: Sequence[Event], members: Collection[str]) -> bool:
+    """Return whether a step has injected faults, and all of them on links such as `n1:n2`."""
+    links = _ends(done, events)
     return bool(links) and all(len(ends) > 1 and {*ends} <= {*members} for ends in links)
 
 

@@ -1,7 +1,8 @@
 """Runs one drill, from the check for a steady cluster to the report.
 
 1. Wait until the cluster is steady. If it is not, no step runs and the outcome is void.
-2. Execute the steps, and then the clean-up steps under the drill's key `always`.
+2. Execute the steps, wait until their timed faults have ended, and execute the clean-up steps under
+   the drill's key `always`.
 3. Wait until the cluster has recovered, read the final state, and judge the run.
 
 `always` also runs after a failure, Ctrl-C and SIGTERM. If this process is killed, a second one, the
@@ -27,7 +28,7 @@ from types import MappingProxyType
 from msgspec.structs import replace
 
 from conclave.cluster.client.client import ClusterClient
-from conclave.cluster.model.document import StatusDocument
+from conclave.cluster.model.document import Event, StatusDocument
 from conclave.cluster.model.errors import BadRequest, ClusterError, NoSuchNode, NotRunning, Unsafe
 from conclave.tools.drill.errors import NotSteady
 from conclave.tools.drill.judge.judge import INTERRUPTED, NO_FAULT
@@ -36,6 +37,7 @@ from conclave.tools.drill.plan.program import programs_of
 from conclave.tools.drill.probe import Live, Probe
 from conclave.tools.drill.report.document import Report, TargetState
 from conclave.tools.drill.run.command_exit import exited_ns
+from conclave.tools.drill.run.injections import timed_faults_left_ms
 from conclave.tools.drill.run.kubernetes import as_started, control_plane, discover_kinds, plane_of
 from conclave.tools.drill.run.leases import await_restored_leases
 from conclave.tools.drill.run.recorded_run import Access, Clock, RecordedRun, RunResult
@@ -51,7 +53,7 @@ from conclave.tools.drill.run.services import running_services
 from conclave.tools.drill.run.undo import Guardian, undo
 from conclave.tools.drill.run.watchdog import Watchdog
 from conclave.tools.kube.control_plane.plane import part_names
-from conclave.tools.scenario.errors import BadDrill, ExecFailed, StepFailed
+from conclave.tools.scenario.errors import BadDrill, ExecFailed, ExecNotRun, StepFailed
 from conclave.tools.scenario.plan.drill import Drill, Steady, Workload
 from conclave.tools.scenario.plan.position import Locate, nowhere
 from conclave.tools.scenario.plan.service import ServicePlan
@@ -75,7 +77,7 @@ from conclave.tools.scenario.run.perform import Performer, all_running
 from conclave.tools.scenario.run.secret import hiding_secrets, secrets_of
 from conclave.tools.terminal.view.health_view import state_text
 from conclave.transport.tls import ClientFiles
-from conclave.wording import format_compared
+from conclave.wording import format_compared, format_measured
 
 POLL_S = 0.25
 USUAL_S = 10.0
@@ -223,7 +225,7 @@ def _is_mistake(error: Exception) -> bool:
     cause = error.__cause__ if isinstance(error, StepFailed) else error
     if isinstance(cause, NoSuchNode):
         return cause.data.get("selector") != "leader"  # an election may be under way
-    return isinstance(cause, BadRequest | Unsafe)
+    return isinstance(cause, BadRequest | Unsafe | ExecNotRun)
 
 
 def _run_steps(
@@ -249,7 +251,8 @@ def _run_steps(
     say("steady")
     result.steady_ms = clock.now_ms()
     steps: tuple[Step, ...] = (Repeat(times=drill.repeat, steps=drill.steps),)
-    bound_ms = SCRIPT_MS if isinstance(drill, Script) else longest_ms(steps)
+    timed_ms = max((step.duration_ms or 0 for _, step in single_steps(steps, "")), default=0)
+    bound_ms = SCRIPT_MS if isinstance(drill, Script) else longest_ms(steps) + timed_ms
     probe_lock = Lock()  # parallel branches ask at the same time
     usual_ms = max(STALL_MS, USUAL_FACTOR * (probe.live().write_p99_ms or 0.0))
 
@@ -281,6 +284,7 @@ def _run_steps(
                     act_out(drill, client, performer, probe)
                 else:
                     result.done = performer.perform(steps, Random(drill.seed))  # noqa: S311
+                _await_timed_faults(performer, client, clock, say)
         except ExecFailed as error:
             result.exec_failed = _explain(error, drill, performer, locate)
             say(f"failed: {result.exec_failed}")
@@ -308,6 +312,22 @@ def _run_steps(
         with suppress(NotRunning):  # the caller reports that the cluster has ended
             result.down = silent_services(drill.services, client, clock.supervisor_ms, recovery_ms)
     return result
+
+
+def _await_timed_faults(
+    performer: Performer, client: ClusterClient, clock: Clock, say: Callable[[str], None]
+) -> None:
+    """Let each fault with a duration last for that time, unless something else ends it."""
+    events: list[Event] = []
+
+    def left_ms() -> float:
+        events.extend(clock.dated(list(client.events(since=events[-1]["seq"] if events else 0))))
+        return timed_faults_left_ms(performer.done_steps, events, clock.now_ms())
+
+    if any(done.step.duration_ms for done in performer.done_steps) and (first_ms := left_ms()):
+        say(f"waiting {format_measured(first_ms)} until the timed faults have ended")
+        while rest_ms := left_ms():
+            performer.sleep(min(rest_ms, POLL_S * 1e3))
 
 
 def _not_steady(drill: Drill, status: StatusDocument, why: str, locate: Locate) -> RunResult:

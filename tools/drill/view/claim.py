@@ -7,10 +7,10 @@ the run has tested it, and the verdict agrees. All views take their ticks from h
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator, Mapping
 from typing import Final, NamedTuple
 
+from conclave.tools.drill.report.coverage import has_acked, is_turned_off, why_unchecked
 from conclave.tools.drill.report.document import (
     UNKNOWN,
     BudgetLine,
@@ -21,6 +21,7 @@ from conclave.tools.drill.report.document import (
 from conclave.tools.drill.view.story import BROKEN, KEPT, RESULTS
 from conclave.tools.report.verdict import Tone
 from conclave.tools.report.word import plural
+from conclave.tools.scenario.plan.step import SHELL_STEPS
 from conclave.wording import listed
 
 OK: Final = RESULTS["ok"]
@@ -36,15 +37,10 @@ MEANINGS: Final[Mapping[str, str]] = {
     "aborted": "A step failed, the drill was interrupted, or a target needs repair.",
 }
 NO_WRITES: Final = "the workload had no acknowledged writes"
-NO_WRITERS: Final = "the workload had no writers"
 NO_FINAL_STATE: Final = "the final state is not known"
 """The beginning of a reason of an inconclusive run. Stored reports contain these words."""
 OF_ANSWERS: Final = frozenset({"revision", "linearizability", "watch", "lease", "cross-check"})
 """The checks of the responses to conclave's own load."""
-OF_FAULTS: Final = frozenset({"unavailable_p50", "recover_max", "elections_max", "write_p99_max"})
-"""The limits on what is measured for each fault."""
-WORKLOAD: Final = re.compile(r"^workload:.*(?:\n .*)*", re.MULTILINE)
-ZERO: Final = re.compile(r"\b(\w+): '?0(?:\.0)?(?:/s)?'?(?![^\s,}])")
 
 
 class Claim(NamedTuple):
@@ -81,7 +77,7 @@ def _kept_writes(report: Report) -> Iterator[str]:
 
 
 def _untested(report: Report) -> Iterator[str]:
-    if not _has_acked(report, "write"):
+    if not has_acked(report, "write"):
         yield "writes of the built-in workload"
     for service in report.services:
         tested = {
@@ -99,20 +95,14 @@ def has_acked_writes(service: ServiceResult) -> bool:
     return service.writes is not None and service.writes.acked > 0
 
 
-def measures_outages(report: Report) -> bool:
-    """Return whether conclave's own load had writers. Outages of etcd are measured on them."""
-    sent = any(each.kind == "write" for each in report.windows) or _has_acked(report, "write")
-    return sent and not _is_turned_off(report, "rate")  # the clients of leases also write
-
-
 def count_claim(report: Report, name: str) -> Claim:
     """Return the state of the count "lost", "duplicated" or "stale" of conclave's own load."""
     if getattr(report.operations, name):
         return Claim(VIOLATED)
-    if not _has_acked(report, "write"):
+    if not has_acked(report, "write"):
         return Claim(UNCHECKED, NO_WRITES)
     if name == "stale":
-        reads = _has_acked(report, "read")
+        reads = has_acked(report, "read")
         return Claim(OK) if reads else Claim(UNCHECKED, "the workload had no linearizable reads")
     if any(reason.startswith(NO_FINAL_STATE) for reason in report.reasons):
         return Claim(UNDECIDED, NO_FINAL_STATE)
@@ -133,11 +123,11 @@ def check_claim(report: Report, check: CheckResult) -> Claim:
             return _if_completed(report, OK) if acked else Claim(UNCHECKED, "no write was acked")
     if check.name in OF_ANSWERS and not report.operations.acked:
         return Claim(UNCHECKED, "no operation was acked")
-    if check.name == "lease" and _is_turned_off(report, "leases"):
+    if check.name == "lease" and is_turned_off(report, "leases"):
         return Claim(UNCHECKED, "the workload had no leases")
-    if check.name == "watch" and _is_turned_off(report, "watchers"):
+    if check.name == "watch" and is_turned_off(report, "watchers"):
         return Claim(UNCHECKED, "the workload had no watchers")
-    if check.name in {*OF_ANSWERS, "kept data"} - {"lease"} and not _has_acked(report, "write"):
+    if check.name in {*OF_ANSWERS, "kept data"} - {"lease"} and not has_acked(report, "write"):
         return Claim(UNCHECKED, NO_WRITES)
     return Claim(OK, check.note)
 
@@ -160,25 +150,19 @@ def _service_claim(report: Report, service: ServiceResult) -> Claim:
 def budget_claim(report: Report, line: BudgetLine) -> Claim:
     """Return the state of a limit."""
     if line.found == UNKNOWN:
-        return Claim(UNDECIDED, "not measured")
+        return Claim(UNDECIDED, line.note or "not measured")
     if not line.kept:
         return Claim(BROKEN, f"{line.found} exceeds {line.limit}")
     if "." in line.name:
         return _if_completed(report, KEPT)
-    if line.name.startswith(("unavailable_", "write_")) and not measures_outages(report):
-        return Claim(UNCHECKED, NO_WRITERS)
+    if why := why_unchecked(report, line):
+        return Claim(UNCHECKED, why)
     faults = [each for each in report.injections if each.harmful]
-    if line.name in OF_FAULTS and not report.failovers:
-        return Claim(UNCHECKED, "no fault was injected")
-    if line.name.startswith(("downtime_", "given_up_")) and not (
-        report.disasters and all(each.repair for each in report.disasters)
-    ):
-        return Claim(UNCHECKED, "no disaster was repaired")
-    if line.name == "recover_max" and all(each.ended_ms is None for each in faults):
-        return Claim(UNCHECKED, "no fault ended during the run")
-    if report.outcome in ("void", "aborted") and all(each.idle for each in faults):
+    has_command = any(each.verb in SHELL_STEPS for each in report.injections)
+    is_tested = (line.whole_run and has_command) or not all(each.idle for each in faults)
+    if report.outcome in ("void", "aborted") and not is_tested:
         return Claim(UNCHECKED, "no fault took effect")
-    return Claim(KEPT)
+    return Claim(KEPT, "over the whole run" if line.whole_run else "")
 
 
 def _if_completed(report: Report, tone: Tone, why: str = "") -> Claim:
@@ -188,13 +172,3 @@ def _if_completed(report: Report, tone: Tone, why: str = "") -> Claim:
     if report.outcome == "aborted" or any(each.name == "exec" for each in report.checks):
         return Claim(UNDECIDED, "the drill did not complete")
     return Claim(tone, why)
-
-
-def _has_acked(report: Report, kind: str) -> bool:
-    return any(each.kind == kind for each in report.load)
-
-
-def _is_turned_off(report: Report, key: str) -> bool:
-    """Return whether the executed drill sets a key of its `workload` to 0."""
-    workload = WORKLOAD.search(report.plan)
-    return workload is not None and key in ZERO.findall(workload[0])

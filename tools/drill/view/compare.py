@@ -20,8 +20,8 @@ from typing import Final
 
 import msgspec
 
+from conclave.tools.drill.report.coverage import measures_outages
 from conclave.tools.drill.report.document import Failover, Outcome, Report, ServiceResult
-from conclave.tools.drill.view.claim import measures_outages
 from conclave.tools.drill.view.story import outcome_name
 from conclave.tools.report.word import NONE, plural
 from conclave.tools.terminal.view.colour import PLAIN, Paint

@@ -9,6 +9,7 @@ from __future__ import annotations
 import json
 from typing import Final
 
+from conclave.tools.drill.report.coverage import NO_WRITERS, measures_outages
 from conclave.tools.drill.report.document import FAILOVER, BudgetLine, CheckResult, Report
 from conclave.tools.drill.view.block import (
     Block,
@@ -26,14 +27,12 @@ from conclave.tools.drill.view.block import (
     Table,
 )
 from conclave.tools.drill.view.claim import (
-    NO_WRITERS,
     OK,
     VIOLATED,
     budget_claim,
     check_claim,
     count_claim,
     meaning,
-    measures_outages,
 )
 from conclave.tools.drill.view.disaster import disaster_blocks
 from conclave.tools.drill.view.event import event_table

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from conclave.tools.drill.report.coverage import measures_outages
 from conclave.tools.drill.report.document import Disaster, Report
 from conclave.tools.drill.view.block import Block, Column, Depth, Lines, Note, Row, Table
-from conclave.tools.drill.view.claim import measures_outages
 from conclave.tools.report.word import NONE, plural
 from conclave.wording import format_measured
 

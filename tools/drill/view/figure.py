@@ -6,8 +6,8 @@ import re
 from collections.abc import Callable
 from typing import Final, NamedTuple
 
+from conclave.tools.drill.report.coverage import measures_outages
 from conclave.tools.drill.report.document import BudgetLine, Failover, Report, write_gaps
-from conclave.tools.drill.view.claim import measures_outages
 from conclave.tools.drill.view.story import Spread, spread
 from conclave.tools.report.word import NONE
 from conclave.wording import format_measured

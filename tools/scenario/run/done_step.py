@@ -8,22 +8,23 @@ from typing import Any, Final
 
 import msgspec
 
-from conclave.cluster.management.process_commands import signal_of
 from conclave.cluster.model.document import NOT_CUT, StatusDocument
 from conclave.cluster.model.state import DOWN, State
-from conclave.cluster.process.process import HARMLESS
 from conclave.tools.scenario.plan.file import describe_step
 from conclave.tools.scenario.plan.step import (
     Command,
     InjectFault,
     Kill,
+    Pause,
     Restart,
     Restore,
+    Shell,
     Step,
     Transfer,
 )
 
 ALL_RUNNING: Final[Mapping[str, str]] = MappingProxyType({})
+INACTIVE: Final = frozenset({*DOWN, State.PAUSED})
 
 
 class DoneStep(msgspec.Struct, frozen=True, kw_only=True):
@@ -41,8 +42,10 @@ class DoneStep(msgspec.Struct, frozen=True, kw_only=True):
     request: str = ""
     is_fault: bool = False
     """It could cause an outage. A repair, and a command that has changed nothing, could not."""
-    were_down: bool = False
-    """All of its nodes were down before it."""
+    inactive: frozenset[str] = frozenset()
+    """The nodes and services that were down or paused before it."""
+    failed: bool = False
+    """It is a command that has failed, as it was allowed to."""
 
 
 def states_in(status: StatusDocument) -> dict[str, str]:
@@ -77,7 +80,8 @@ def done_step(
         warning=answer.get("warning", "").partition(NOT_CUT)[2],
         request=request,
         is_fault=_is_fault(step, before),
-        were_down=bool(before) and {*before} <= DOWN,
+        inactive=frozenset(name for name, state in states.items() if State(state) in INACTIVE),
+        failed=isinstance(step, Shell) and answer.get("failed", False),
     )
 
 
@@ -86,10 +90,10 @@ def _is_fault(step: Step, before: Sequence[State]) -> bool:
     match step:
         case InjectFault() | Restore():  # they also affect a node that starts later
             return True
-        case Kill() if signal_of(step) in HARMLESS:
+        case Kill() if step.is_harmless:
             return False
-        case Restart():
-            return not {*before} <= {*DOWN, State.PAUSED}
+        case Restart() | Pause():
+            return not {*before} <= INACTIVE
         case _:
             return isinstance(step, Command) and step.harmful and not {*before} <= DOWN
 

@@ -14,7 +14,7 @@ from typing import Final
 
 from conclave.cluster.host.log_file import SEARCHED_BYTES_MAX, plain_lines
 from conclave.cluster.host.stack_trace import log_excerpt
-from conclave.tools.scenario.errors import ExecFailed, ExecKilled
+from conclave.tools.scenario.errors import ExecFailed, ExecKilled, ExecNotRun
 from conclave.tools.scenario.plan.step import Shell
 from conclave.tools.scenario.plan.variable import for_shell, variables_in
 from conclave.tools.settings.shell_command import shell_command
@@ -26,6 +26,8 @@ CHUNK_BYTES: Final = 1 << 20
 """The most that a pipe holds."""
 OUTPUT_BYTES: Final = 2_000
 """A message has the end of the output, and the panics and exceptions in its last `CHUNK_BYTES`."""
+NOT_RUN_CODES: Final = (126, 127)
+"""The shell's exit codes for a command that is not executable, or was not found."""
 
 
 def execute_step(
@@ -55,7 +57,8 @@ def execute(
     Returns the lines in the last `SEARCHED_BYTES_MAX` of its output.
 
     Raises:
-        ExecFailed: it could not be started, or its exit code was not 0.
+        ExecFailed: its exit code was not 0.
+        ExecNotRun: it could not be started.
         ExecKilled: it took too long, or `stopped` returned True.
     """
     began_s, output = time.monotonic(), bytearray()
@@ -83,7 +86,7 @@ def execute(
     else:
         ending = f"exit code {code}" if code > 0 else f"killed by signal {-code}"
     text = _excerpt(bytes(output[-CHUNK_BYTES:]))
-    failure = ExecKilled if code is None else ExecFailed
+    failure = ExecKilled if code is None else ExecNotRun if code in NOT_RUN_CODES else ExecFailed
     raise failure(
         f"{ending}: {text}" if text else ending, ending=ending, output=lines, is_cut=is_cut
     )
@@ -129,7 +132,7 @@ def _start(command: Sequence[str], environment: Mapping[str, str]) -> subprocess
             start_new_session=True,
         )
     except OSError as error:
-        raise ExecFailed(f"cannot run {command[0]}: {error.strerror}") from error
+        raise ExecNotRun(f"cannot run {command[0]}: {error.strerror}") from error
 
 
 def _end(process: subprocess.Popen[bytes]) -> None:

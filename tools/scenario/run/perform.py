@@ -31,7 +31,7 @@ from conclave.tools.check import Operation
 from conclave.tools.check.history import COMPACTED as COMPACTED_ERROR
 from conclave.tools.check.history import Compact as Compaction
 from conclave.tools.check.history import CompactResponse, Outcome
-from conclave.tools.scenario.errors import ExecFailed, ExecKilled, StepFailed
+from conclave.tools.scenario.errors import ExecFailed, ExecKilled, ExecNotRun, StepFailed
 from conclave.tools.scenario.plan.file import describe_step
 from conclave.tools.scenario.plan.step import (
     COMMAND_MS,
@@ -60,6 +60,7 @@ from conclave.tools.scenario.run.done_step import DoneStep, done_step, states_in
 from conclave.tools.scenario.run.environment import exec_variables
 from conclave.tools.scenario.run.execute import execute_step, last_line, repeat_pauses
 from conclave.tools.scenario.run.selectors import candidates, has_choices, resolve_choices
+from conclave.wording import format_duration
 
 LEAVE_S = 10.0
 """After an interrupt, faults and parallel branches may finish their current call for this long."""
@@ -167,7 +168,7 @@ class Performer:
         self.proceed()
         match step:
             case Sleep():
-                self._sleep(step.for_ms)
+                self.sleep(step.for_ms)
             case Wait():
                 with self._name_step(step):
                     self._wait(step)
@@ -182,7 +183,7 @@ class Performer:
                 ]
             case At():
                 passed_ms = (time.monotonic() - self._began_s) * 1e3
-                self._sleep(step.at_ms - passed_ms)
+                self.sleep(step.at_ms - passed_ms)
                 return [At(at_ms=step.at_ms, steps=tuple(self.perform(step.steps, random)))]
             case Every():
                 return self._every(step, random)
@@ -235,7 +236,7 @@ class Performer:
                 raise StepFailed(
                     f"clients still cannot write {waited_s:.0f} s after the previous fault"
                 )
-            self._sleep(POLL_MS)
+            self.sleep(POLL_MS)
 
     def record(
         self, step: Command, call: Callable[[], dict[str, Any]], status: StatusDocument
@@ -309,7 +310,11 @@ class Performer:
             self._await_compacted(timeout_ms)
             return
         if until == NEW_LEADER:
-            waited = self._cluster.wait(f"term>{self._terms[-1]}", timeout_ms=timeout_ms)
+            try:
+                waited = self._cluster.wait(f"term>{self._terms[-1]}", timeout_ms=timeout_ms)
+            except WaitTimeout as error:
+                text = f"no new leader was elected within {format_duration(timeout_ms)}"
+                raise WaitTimeout(text, hint=error.hint, data=error.data) from error
             until, timeout_ms = "ready", timeout_ms - round(waited["waited_ms"])
         self._cluster.wait(until, timeout_ms=max(1, timeout_ms), for_ms=round(step.for_ms))
 
@@ -354,42 +359,47 @@ class Performer:
                     if time.monotonic() > deadline_s:
                         text = f"the member at {endpoint} has not compacted its history"
                         raise StepFailed(text, hint="conclave status")
-                    self._sleep(POLL_MS)
+                    self.sleep(POLL_MS)
 
     def _exec(self, step: Shell) -> None:
         at_ms = self.now_ms()
         self._on_progress(describe_step(step))
         try:
-            output = self._output_of(step)
+            output, failed = self._output_of(step)
         except ExecFailed as error:
             if self._stopped.is_set():
                 raise Stopped(STOPPED) from error
             self.failed_step = self.failed_step or At(at_ms=at_ms, steps=(step,))
+            if isinstance(error, ExecNotRun):
+                text = f"{step.command}: the command could not be run: {error.message}"
+                raise StepFailed(text, hint="check its name, path and permissions") from error
             raise ExecFailed(f"{step.command}: {error.message}") from error
         if output:
             self._on_progress(output)
-        answer = {"resolved": [], "output": output}
+        answer = {"resolved": [], "output": output, "failed": failed}
         self.done_steps.append(done_step(step, answer, at_ms, self.now_ms()))
 
-    def _output_of(self, step: Shell) -> str:
-        """Run the command of `exec` or `test` once, and that of `expect` until it succeeds."""
+    def _output_of(self, step: Shell) -> tuple[str, bool]:
+        """Run the command of `exec` or `test` once, and that of `expect` until it succeeds. Return
+        its last line, and whether it has failed as it is allowed to."""
         end_s, pauses_s = time.monotonic() + step.timeout_ms / 1e3, repeat_pauses()
         left_s, environment = step.timeout_ms / 1e3, exec_variables(self._cluster.status())
         failure: ExecFailed | None = None
         while True:
             try:
-                return last_line(execute_step(step, environment, left_s, self._stopped.is_set))
+                output = execute_step(step, environment, left_s, self._stopped.is_set)
+                return last_line(output), False
             except ExecKilled as error:
                 failure = failure or error  # an earlier attempt says more
             except ExecFailed as error:
                 if isinstance(step, Exec) and step.allow_failure:
-                    return f"{error.message.splitlines()[-1]} (allowed to fail)"
+                    return f"{error.message.splitlines()[-1]} (allowed to fail)", True
                 failure = error
             if not isinstance(step, Expect):
                 raise failure
-            self._sleep(1e3 * min(next(pauses_s), end_s - time.monotonic()))
+            self.sleep(1e3 * min(next(pauses_s), end_s - time.monotonic()))
             if (left_s := round(end_s - time.monotonic(), 1)) <= 0:
-                raise ExecFailed(
+                raise type(failure)(
                     f"did not succeed within {step.timeout_ms / 1e3:g} s: {failure.message}"
                 )
 
@@ -401,7 +411,7 @@ class Performer:
             pause_ms = float(round(random.uniform(step.least_ms, step.most_ms)))
             if time.monotonic() + pause_ms / 1e3 >= end_s:
                 return done
-            self._sleep(pause_ms)
+            self.sleep(pause_ms)
             done += [Sleep(for_ms=pause_ms), *self.perform(step.steps, random)]
 
     def _parallel(self, step: Parallel, random: Random) -> Parallel:
@@ -446,7 +456,7 @@ class Performer:
             raise min(failed, key=lambda error: isinstance(error, Stopped))
         return [end.result() for end in ends]
 
-    def _sleep(self, for_ms: float) -> None:
+    def sleep(self, for_ms: float) -> None:
         """Sleep as long as the cluster runs."""
         end_s = time.monotonic() + for_ms / 1e3
         while (left_s := end_s - time.monotonic()) > 0:

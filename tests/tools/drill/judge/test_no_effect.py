@@ -14,8 +14,9 @@ from conclave.tools.check import History
 from conclave.tools.drill.judge.budget import budget_lines
 from conclave.tools.drill.judge.judge import NO_FAULT, judge_run, measure_run
 from conclave.tools.drill.judge.service import ServiceRun
-from conclave.tools.drill.report.document import Outcome, Report
+from conclave.tools.drill.report.document import ClusterBefore, Outcome, Report
 from conclave.tools.drill.run.injections import injections
+from conclave.tools.drill.view.claim import budget_claim
 from conclave.tools.scenario.plan import step as steps
 from conclave.tools.scenario.plan.drill import Budget
 from conclave.tools.scenario.run.done_step import done_step
@@ -56,6 +57,11 @@ NO_EFFECT = [
     Executed(steps.Kill(nodes=N1, signal="WINCH"), CHANGED),
     Executed(steps.Stop(nodes=N1), UNCHANGED, "stopped"),
     Executed(steps.Pause(nodes=N1), UNCHANGED, "paused"),
+    Executed(steps.Pause(nodes=N1), CHANGED, "paused"),
+    Executed(steps.Slow(nodes=N1, cpu=0.5), SET, "paused", "cpu"),
+    Executed(steps.Partition(groups=(N1,)), SET, "exited", "link", "n2:n1", has_hit=True),
+    Executed(steps.Partition(groups=(N1,)), SET, "paused", "link", "n2:n1", has_hit=True),
+    Executed(steps.Exec(command="nosuchcmd", allow_failure=True), {**NOBODY, "failed": True}),
     Executed(steps.Transfer(to="n1"), {"from": "n1", "to": "n1"}),
     Executed(steps.Defrag(nodes=N1, if_free=0.9), UNCHANGED),
     Executed(steps.Promote(), NOBODY),
@@ -129,7 +135,7 @@ def test_step_without_an_effect_changes_no_metric_of_the_budget(
 
 @settings(max_examples=40, deadline=None)
 @given(
-    more=extras([each for each in NO_EFFECT if each.target != "n1:n2"], 190),
+    more=extras([each for each in NO_EFFECT if each.target not in ("n1:n2", "n2:n1")], 190),
     has_fault=st.booleans(),
     exited_ms=st.sampled_from([None, 50.0, 150.0]),
     limit_ms=st.sampled_from([None, 0.001, 1_000.0]),
@@ -210,3 +216,80 @@ def test_outage_counts_if_only_a_command_of_the_user_can_have_caused_it() -> Non
     report = measure_run(run, History(tuple(row("...xxxxx......"))))
 
     assert report.unavailable_max_ms == 52
+
+
+@given(delays_ms=st.lists(st.floats(0.1, 4), min_size=1, max_size=3), is_cut=st.booleans())
+def test_repetition_of_an_active_fault_only_prolongs_it(
+    delays_ms: list[float], is_cut: bool
+) -> None:
+    cut = Executed(steps.Partition(groups=(N1,)), SET, kind="link", target="n1:n2", has_hit=True)
+    again = cut if is_cut else Executed(steps.Slow(nodes=N1, cpu=0.5), SET, kind="cpu")
+
+    rows = recorded([(10 + ms, again) for ms in (0, *delays_ms)])["injections"]
+
+    faults = [(each.at_ms, each.ended_ms) for each in rows if each.took_effect]
+    assert faults == [(10, 10 + max(delays_ms) + 5)]
+
+
+@pytest.mark.parametrize(("count", "at_ms"), [(0, 20.0), (1, 11.0)], ids=["ended", "counted"])
+def test_fault_is_new_if_its_predecessor_may_be_over(count: int, at_ms: float) -> None:
+    step = steps.Link(ways=("n1:n2",), blocked=True, count=count)
+    cut = Executed(step, SET, kind="link", target="n1:n2", has_hit=True)
+
+    rows = recorded([(10.0, cut), (at_ms, cut)])["injections"]
+
+    assert [each.took_effect for each in rows] == [True, True]
+
+
+ELECTED = ({"at_ms": 110.0, "type": "leader.elected"},)
+
+
+@pytest.mark.parametrize(
+    ("budget", "outcome"),
+    [
+        (Budget(elections_max=1, write_p99_max_ms=50, unavailable_p50_ms=50), Outcome.PASSED),
+        (Budget(elections_max=0), Outcome.BUDGET),
+        (Budget(write_p99_max_ms=0.5), Outcome.BUDGET),
+        (Budget(recover_max_ms=1), Outcome.VOID),
+        (Budget(downtime_max_ms=1), Outcome.VOID),
+        (Budget(given_up_writes_max=0), Outcome.VOID),
+        (Budget(elections_max=0, recover_max_ms=1), Outcome.BUDGET),
+    ],
+)
+def test_limit_without_a_fault_is_checked_over_the_whole_run_or_is_inconclusive(
+    budget: Budget, outcome: Outcome
+) -> None:
+    command = replace(fault(100, 150), verb="exec", harmful=False)
+    run, stage = play(injections=(command,), events=ELECTED, budget=budget, without_fault=NO_FAULT)
+
+    assert judge_run(run, stage.history()).exit_code == outcome
+
+
+def test_run_without_events_keeps_its_limit_on_elections_beside_an_unchecked_one() -> None:
+    run, stage = play(
+        injections=(replace(fault(100, 150), verb="exec", harmful=False),),
+        events=(),
+        before=ClusterBefore(members={}, leader="n1", term=1),
+        budget=Budget(elections_max=0, recover_max_ms=1),
+    )
+
+    report = judge_run(run, stage.history())
+
+    assert report.reasons == ("recover_max was not checked: no fault was injected",)
+    assert budget_claim(report, report.budget[-1]).why == "over the whole run"
+
+
+@pytest.mark.parametrize("name", LIMITS[:3])
+@pytest.mark.parametrize(
+    ("during", "limit_ms", "is_kept"), [("L", 100, False), ("L", 200, True), (".", 0, True)]
+)
+def test_limit_is_not_kept_if_a_response_below_the_threshold_of_an_outage_exceeds_it(
+    name: str, during: str, limit_ms: int, is_kept: bool
+) -> None:
+    run, _ = play(injections=(fault(300, 400),))
+    run = replace(run, recording=replace(run.recording, ended_ns=600 * MS))
+    report = measure_run(run, History(tuple(row("L" * 10 + "." * 22 + during + "." * 27))))
+
+    (line,) = budget_lines(Budget(**{name: limit_ms}), report)
+
+    assert (report.stall_ms, line.kept, line.exceeded) == (300, is_kept, False)

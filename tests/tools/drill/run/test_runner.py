@@ -440,3 +440,26 @@ def test_failed_setup_aborts_the_drill_with_its_output(cluster: LiveCluster) -> 
     assert ran.returncode == Exit.ABORTED
     assert "unprepared.yaml:1: setup: echo no table >&2; false: exit code 1: no table" in ran.stderr
     assert_whole(cluster)
+
+
+def test_drill_lasts_until_its_timed_fault_has_ended(cluster: LiveCluster) -> None:
+    text = """
+steps:
+  - slow: {nodes: n1, fsync: 1ms, for: 1h}
+  - heal
+  - pause: {nodes: any-follower, for: 1s}
+"""
+    ran = run(cluster, "timed", LIGHT + text)
+
+    (pause,) = [
+        it for it in load_report(folder_of(cluster, "timed")).injections if it.verb == "pause"
+    ]
+    assert pause.ended_ms is not None, ran.stdout
+    assert pause.ended_ms - pause.at_ms >= 990
+
+
+def test_command_that_cannot_be_run_aborts_the_drill_with_its_line(cluster: LiveCluster) -> None:
+    ran = run(cluster, "missing", LIGHT + "steps: [{exec: ./missing.sh}]")
+
+    assert ran.returncode == Exit.ABORTED
+    assert "missing.yaml:5" in load_report(folder_of(cluster, "missing")).reasons[0]

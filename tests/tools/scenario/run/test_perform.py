@@ -220,3 +220,31 @@ def test_restart_of_a_dead_node_does_not_wait_for_another_leader(daemon: Daemon)
     performer.perform((*steps, elected), Random(1))
 
     assert [done.is_fault for done in performer.done_steps] == [True, False, False]
+
+
+@pytest.mark.parametrize(
+    "step",
+    [Exec(command="./missing.sh"), Exec(command="/"), Expect(command="nosuchcmd", timeout_ms=300)],
+)
+def test_command_that_cannot_be_run_is_a_mistake(daemon: Daemon, step: Step) -> None:
+    performer = performer_of(daemon)
+
+    with pytest.raises(StepFailed, match=r"could not be run: .*exit code 12[67]"):
+        performer.perform((step,), Random(1))
+
+    assert performer.failed_step is not None
+
+
+def test_signal_that_ends_no_process_is_sent_and_is_not_a_fault(daemon: Daemon) -> None:
+    performer = performer_of(daemon)
+
+    performer.perform((Kill(nodes=("n1",), signal="WINCH"),), Random(1))
+
+    assert [done.is_fault for done in performer.done_steps] == [False]
+
+
+def test_wait_for_a_new_leader_times_out_in_these_words(daemon: Daemon) -> None:
+    steps = (Pause(nodes=("all",)), Wait(until="new leader", timeout_ms=50))
+
+    with pytest.raises(StepFailed, match="no new leader was elected within 50"):
+        performer_of(daemon).perform(steps, Random(1))

@@ -1,0 +1,47 @@
+"""Tells what a run has measured, and so which of its limits can be checked. Pure."""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+from conclave.tools.drill.report.document import BudgetLine, Report
+
+NO_WRITERS: Final = "the workload had no writers"
+OF_FAULTS: Final = frozenset({"unavailable_p50", "recover_max", "elections_max", "write_p99_max"})
+"""The limits on what is measured for each fault."""
+WORKLOAD: Final = re.compile(r"^workload:.*(?:\n .*)*", re.MULTILINE)
+ZERO: Final = re.compile(r"\b(\w+): '?0(?:\.0)?(?:/s)?'?(?![^\s,}])")
+
+
+def why_unchecked(report: Report, line: BudgetLine) -> str:
+    """Return why the run has nothing to compare with a limit of the cluster; "" = it has."""
+    if line.name.startswith(("unavailable_", "write_")) and not measures_outages(report):
+        return NO_WRITERS
+    if line.name in OF_FAULTS and not (report.failovers or line.whole_run):
+        return "no fault was injected"
+    if line.name.startswith(("downtime_", "given_up_")) and not (
+        report.disasters and all(each.repair for each in report.disasters)
+    ):
+        return "no disaster was repaired"
+    faults = [each for each in report.injections if each.harmful]
+    if line.name == "recover_max" and all(each.ended_ms is None for each in faults):
+        return "no fault ended during the run"
+    return ""
+
+
+def measures_outages(report: Report) -> bool:
+    """Return whether conclave's own load had writers. Outages of etcd are measured on them."""
+    sent = any(each.kind == "write" for each in report.windows) or has_acked(report, "write")
+    return sent and not is_turned_off(report, "rate")  # the clients of leases also write
+
+
+def has_acked(report: Report, kind: str) -> bool:
+    """Return whether the load has an acknowledged "write" or "read"."""
+    return any(each.kind == kind for each in report.load)
+
+
+def is_turned_off(report: Report, key: str) -> bool:
+    """Return whether the executed drill sets a key of its `workload` to 0."""
+    workload = WORKLOAD.search(report.plan)
+    return workload is not None and key in ZERO.findall(workload[0])
