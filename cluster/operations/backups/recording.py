@@ -45,6 +45,7 @@ def record(
     avoided = {node["client"] for node in status["nodes"] if node["name"] in objected}
     if not (endpoints := [each for each in serving_endpoints(status) if each not in avoided]):
         raise Conflict("; ".join(objected.values()), hint="conclave health")
+    endpoints[:2] = reversed(endpoints[:2])  # the first is the leader, which every write waits for
 
     def connect(endpoint: str, timeout_s: float) -> EtcdClient:
         return replace(access, timeout_s=timeout_s).open([endpoint], access.token)
