@@ -14,6 +14,7 @@ LONG_SEEDS = (5, 26, 47, 110, 7002, 22, 88, 1503, 2952)
 """The routine care, a quiet restore of a guessed cluster, and commands back to back."""
 CONNECTED_SEED = 15
 """An altered value, the replacement of that member, restarts and compactions."""
+BACKUPS_SEED = 1
 TIMEOUT_S = 180
 """Only ends a hang."""
 
@@ -40,6 +41,14 @@ def test_connected_sequence_keeps_the_invariants():
     etcd = str(chosen("etcdutl").with_name("etcd"))
 
     outcome = run_sequence(CONNECTED_SEED, TIMEOUT_S, etcd=etcd, kind="connected")
+
+    assert outcome.has_passed, outcome.script
+
+
+@pytest.mark.long
+@pytest.mark.timeout(900)
+def test_sequence_of_restores_matches_its_record():
+    outcome = run_sequence(BACKUPS_SEED, TIMEOUT_S, kind="backups")
 
     assert outcome.has_passed, outcome.script
 
