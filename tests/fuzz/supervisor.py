@@ -21,6 +21,7 @@ from typing import Any
 from conclave.cluster.engine.own import OwnEngine
 from conclave.cluster.host.event import EventLog, read_events
 from conclave.cluster.management import condition
+from conclave.cluster.management.actions import Actions
 from conclave.cluster.management.cluster_commands import ClusterCommands
 from conclave.cluster.management.commands import Commands
 from conclave.cluster.management.data.disk_loss import DiskLoss
@@ -315,7 +316,7 @@ class DaemonPort:
         processes = ProcessCommands(self._verbs, self)
         transfers = Transfers(self._verbs, self.move_leader, lambda: None)
         self._verbs.register(restart=processes.restart, transfer=transfers.transfer)
-        FaultCommands(self._verbs)
+        self.actions = Actions(self._verbs, FaultCommands(self._verbs)).document
         ServiceCommands(self._verbs)
 
     def status(self) -> StatusDocument:

@@ -139,15 +139,9 @@ class BackupSchedule:
         self._follow_settings()
         if not self._directory:
             return None
-        config, now_s, confirmed_s = (
-            self._supervisor.config,
-            boot_clock.now_s(),
-            self._times.confirmed_s,
-        )
-        report, lag_limit_ms = (
-            self._changes.report,
-            lag_max_ms(config.backup_lag_ms, self._directory),
-        )
+        config, report, now_s = self._supervisor.config, self._changes.report, boot_clock.now_s()
+        lag_limit_ms = lag_max_ms(config.backup_lag_ms, self._directory)
+        confirmed_s = self._times.confirmed_s
         if report and report["recording"] == self._recording:
             self._saved_s = max(self._saved_s, report["saved_s"] or 0.0)
             self._revision = max(self._revision, report["revision"])
@@ -227,9 +221,8 @@ class BackupSchedule:
 
     def _lacks_snapshot(self) -> bool:
         """Whether changes are recorded that no snapshot begins."""
-        return (report := self._changes.report) is not None and report[
-            "recording"
-        ] != self._recording
+        report = self._changes.report
+        return report is not None and report["recording"] != self._recording
 
     def _trouble(self) -> tuple[str, str]:
         """`BackupsDocument.error`, and its hint."""
@@ -240,7 +233,7 @@ class BackupSchedule:
             return _text_of(failure), self._hint_for(failure)
         if report and report["error"]:
             text = f"cannot write the changes to {self._directory}: {report['error']}"
-            return text, "they are saved when it can be written again"
+            return text, "make it writable again; the recorder keeps trying"
         return "", ""
 
     def _follow_settings(self) -> None:

@@ -116,8 +116,9 @@ class ChangeRecording:
                 end_recording(self._data)
                 self._must_end = False
             await self._await_login("backup")
-            job = jobs.record_changes
+            job, began_s = jobs.record_changes, now_s()
             self._note_gap(await self._worker.follow(self._take, job, location, encrypt_to, lag_ms))
+            self._start_at_s = began_s + RETRY_S[0]  # gaps may follow each other at once
         except (ClusterError, OSError) as error:
             self.failure = error if isinstance(error, ClusterError) else ClusterError(str(error))
             self._failures = 1 if isinstance(error, Degraded) else self._failures + 1

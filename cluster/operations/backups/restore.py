@@ -16,7 +16,7 @@ from typing import Final
 from conclave.cluster.client.etcd_access import connect
 from conclave.cluster.directories.missing import unused_name
 from conclave.cluster.directories.space import check_room, stopping_at_reserve
-from conclave.cluster.model.backup import RestoredSnapshot, Seeded
+from conclave.cluster.model.backup import BackupState, RestoredSnapshot, Seeded
 from conclave.cluster.model.errors import (
     USER_NAME_EMPTY,
     BadRequest,
@@ -71,24 +71,7 @@ def restore(site: Site, params: RestoreSnapshot, folder: Path | None) -> Restore
     Raises:
         ClusterError: the snapshot cannot be restored.
     """
-    bump, path, backup = params.bump, Path(params.path), None
-    wanted = Wanted(
-        params.path, params.at, params.revision, params.identity, params.skip_hash_check
-    )
-    if params.copy or not wanted.needs_building:
-        source = _read_source(
-            site, Copy(Path(params.copy), params.path) if params.copy else path, params
-        )
-    else:
-        snapshot, backup, warnings, *_ = build(
-            wanted, site.config.name, site.paths.data, site.paths.data
-        )
-        source = Source(snapshot.name, snapshot, snapshot.summary(), warnings)
-    if params.sha256 not in (None, source.summary.sha256) and (backup or not path.is_dir()):
-        raise Conflict(
-            f"{source.name} has changed after the plan was made, so nothing was restored",
-            hint="run the command again",
-        )
+    bump, (source, backup) = params.bump, _source_of(site, params)
     with site.explaining():
         is_moving = intent.pending(site.paths) is not None
         found = Survey(cluster=site.config.name, nodes=()) if is_moving else survey(site)
@@ -98,6 +81,30 @@ def restore(site: Site, params: RestoreSnapshot, folder: Path | None) -> Restore
             result = prepare_restore(site, found, source, result, folder)
     name = backup["path"] if backup else params.path
     return {"path": name, "backup": backup, "ms": 0.0, **result}
+
+
+def _source_of(site: Site, params: RestoreSnapshot) -> tuple[Source, BackupState | None]:
+    """The checked data, and the state from scheduled backups that it is."""
+    path, data, backup = Path(params.path), site.paths.data, None
+    wanted = Wanted(
+        params.path, params.at, params.revision, params.identity, params.skip_hash_check
+    )
+    if params.copy:
+        source = _read_source(site, Copy(Path(params.copy), params.path), params)
+    elif wanted.needs_building:
+        snapshot, backup, warnings, *_ = build(wanted, site.config.name, data, data)
+        source = Source(snapshot.name, snapshot, snapshot.summary(), warnings)
+    elif path.is_dir():
+        with site.explaining():
+            return source_in(site, path), None
+    else:
+        source = _read_source(site, path, params)
+    if params.sha256 not in (None, source.summary.sha256):
+        raise Conflict(
+            f"{source.name} has changed after the plan was made, so nothing was restored",
+            hint="run the command again",
+        )
+    return source, backup
 
 
 def seed(site: Site, folder: Path) -> Seeded:
@@ -112,10 +119,8 @@ def seed(site: Site, folder: Path) -> Seeded:
         try:
             if wanted.needs_building or os.path.isdir(path):
                 state = _first_state(wanted, config.name, site.paths.data)
-                snapshot, seeded = (
-                    state.snapshot,
-                    Seeded(backup=state.facts, warnings=state.warnings),
-                )
+                snapshot = state.snapshot
+                seeded = Seeded(backup=state.facts, warnings=state.warnings)
             elif (snapshot := copy_for(site, Path(path))).digest != config.seed_digest:
                 text = f"{path} is not the snapshot file that this cluster was created from"
                 raise ConfigError(text)
@@ -141,14 +146,11 @@ def seed_of(config: ClusterConfig) -> Wanted:
 
 
 def _read_source(site: Site, file: Input, params: RestoreSnapshot) -> Source:
-    """Read and check a snapshot, or the stores in a directory.
+    """Read and check a snapshot.
 
     Raises:
         ClusterError: it cannot be restored.
     """
-    if isinstance(file, Path) and file.is_dir():
-        with site.explaining():
-            return source_in(site, file)
     with reading(file, site.command(f"snapshot restore - {params.options()}")):
         snapshot = copy_for(site, file)
         summary = snapshot.summary()
