@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import os
 import re
+from importlib import import_module
 from pathlib import Path
+from types import ModuleType
 from typing import Final
 
 from conclave.cluster.model.backup import S3_SCHEME, is_s3, recipients_in
@@ -74,14 +76,8 @@ def check_s3_url(url: str) -> None:
 
 def check_s3_access(url: str) -> None:
     """Check that this process can send requests for a URL."""
-    from importlib.util import find_spec  # few commands need it
-
     check_s3_url(url)
-    if find_spec("obstore") is None:
-        raise BadRequest(
-            f"{url} requires the package obstore",
-            hint="install conclave with the extra s3: pip install '.[s3]'",
-        )
+    _require_extra(url, "obstore", "s3")
     if not any(map(os.environ.get, CREDENTIALS)):
         raise BadRequest(
             f"there are no credentials for {url}",
@@ -90,11 +86,24 @@ def check_s3_access(url: str) -> None:
         )
 
 
+def age_library() -> ModuleType:
+    """The package pyrage."""
+    _require_extra("encryption", "pyrage", "age")
+    return import_module("pyrage")
+
+
+def _require_extra(what: str, package: str, extra: str) -> None:
+    from importlib.util import find_spec  # few commands need it
+
+    if find_spec(package) is None:
+        hint = f"install conclave with the extra {extra}: pip install '.[{extra}]'"
+        raise BadRequest(f"{what} requires the package {package}", hint=hint)
+
+
 def check_recipients(text: str) -> None:
     """The message does not repeat the value, which may be a private key."""
-    import pyrage  # few clusters need it
-
     for each in recipients_in(text):
+        pyrage = age_library()
         try:
             pyrage.x25519.Recipient.from_str(each)
         except pyrage.RecipientError:

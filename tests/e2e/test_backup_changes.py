@@ -70,6 +70,7 @@ def events(home, kind, name="default"):
     return [each for each in home.client(name).events() if each["type"] == kind]
 
 
+@pytest.mark.first_in_ci
 @pytest.mark.parametrize("engine", ENGINES)
 def test_any_moment_comes_back_behind_a_compaction(home, engine, tmp_path):
     home.done(*UP, *ENGINES[engine], *SCHEDULE, "backups")

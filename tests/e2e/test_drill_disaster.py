@@ -98,6 +98,7 @@ def test_lost_disks_are_set_aside_and_the_hints_bring_the_data_back(fresh):
         assert keys(cluster) == {"paid"}
 
 
+@pytest.mark.first_in_ci
 @BOTH_ENGINES
 def test_recovery_names_the_lost_disks_that_have_more_writes(fresh, engine):
     cluster = fresh(3, engine)
@@ -123,6 +124,7 @@ def test_half_of_the_disks_have_no_write_that_the_others_lack(fresh):
     assert lost["next"].split()[1] == "recover"
 
 
+@pytest.mark.first_in_ci
 @BOTH_ENGINES
 def test_drill_measures_each_disaster(fresh, engine, tmp_path):
     report = run_drill(fresh(3, engine), tmp_path / "day.yaml", BAD_DAY, "--allow-data-loss")

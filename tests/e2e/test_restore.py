@@ -105,6 +105,7 @@ def test_bump_passes_an_earlier_one_after_all_disks_are_lost(fresh, file):
     assert "a larger one is used" in conclave(cluster, *restore, "--bump-revision=9").stderr
 
 
+@pytest.mark.first_in_ci
 @BOTH_ENGINES
 def test_up_warns_of_a_newer_snapshot_until_it_is_restored(fresh, file, engine):
     source = fresh(1)

@@ -9,8 +9,8 @@ from tests.operations.sequence import ROOT, SANDBOX, run_sequence
 from tests.support.etcd_choice import chosen
 
 pytestmark = pytest.mark.e2e
-SEEDS = (105, 2011)
-LONG_SEEDS = (5, 26, 47, 110, 7002, 22, 88, 1503, 2952)
+SEEDS = (105,)
+LONG_SEEDS = (2011, 5, 26, 47, 110, 7002, 22, 88, 1503, 2952)
 """The routine care, a quiet restore of a guessed cluster, and commands back to back."""
 CONNECTED_SEED = 15
 """An altered value, the replacement of that member, restarts and compactions."""

@@ -7,10 +7,9 @@ from typing import IO, Any, Final
 
 from conclave.cluster.model.backup import recipients_in
 from conclave.cluster.model.errors import BadRequest
+from conclave.cluster.settings.backups import age_library
 from conclave.node.errors import ConfigError
 from conclave.transport.text_file import BadText, read_text
-
-# pyrage is imported on demand, because most backups are not encrypted.
 
 SUFFIX: Final = ".age"
 IDENTITY_HINT: Final = "add --identity FILE, with the private key that age-keygen has written"
@@ -22,8 +21,7 @@ class NoKey(BadRequest):
 
 def encrypt(plain: IO[bytes], target: IO[bytes], recipients: str) -> None:
     """Encrypt a stream to the public keys of `--backup-encrypt-to`. Raises `OSError`."""
-    import pyrage
-
+    pyrage = age_library()
     keys = [pyrage.x25519.Recipient.from_str(each) for each in recipients_in(recipients)]
     try:
         pyrage.encrypt_io(plain, target, keys)
@@ -49,8 +47,7 @@ class Identity:
             NoKey: it is encrypted to another key.
             ConfigError: it is damaged.
         """
-        import pyrage
-
+        pyrage = age_library()
         self.check(name)
         try:
             pyrage.decrypt_io(encrypted, target, self._keys)
@@ -69,8 +66,7 @@ class Identity:
         """No message has a line of the file, because it may be a damaged key."""
         if not self.path:
             return []
-        import pyrage
-
+        pyrage = age_library()
         try:
             lines = [line.strip() for line in read_text(self.path).splitlines()]
             keys = [line for line in lines if line and not line.startswith("#")]

@@ -9,9 +9,9 @@ from typing import Any, NamedTuple, NotRequired, get_origin, get_type_hints
 import click
 from msgspec.structs import fields
 
-from conclave.cluster.model import document
+from conclave.cluster.model import backup, document
 from conclave.cluster.model.diagnosis import DiagnosisDocument
-from conclave.cluster.model.recovery import Recovery, Replaced
+from conclave.cluster.model.recovery import Recovery
 from conclave.cluster.model.restored_keys import RestoredKeys
 from conclave.cluster.model.trace import Record
 from conclave.tools.bench.report import Report as BenchReport
@@ -96,9 +96,9 @@ DOCUMENTS = (
     Document(
         "up",
         "up",
-        "cluster already_up ready_ms phases_ms nodes_ms endpoints directory status warnings?",
+        "cluster already_up ready_ms phases_ms nodes_ms endpoints directory status warnings? backup?",
     ),
-    Document("down", "down", "stopped already_down wiped"),
+    Document("down", "down", "stopped already_down wiped warnings?"),
     Document("ls", "ls", "clusters"),
     Document("rm", "rm", "cluster removed"),
     Document("status", "status", keys_of(document.StatusDocument)),
@@ -134,13 +134,11 @@ DOCUMENTS = (
     Document("kv del", "kv.del", "header deleted prev_kvs"),
     Document("kv restore", "kv.restore", keys_of(RestoredKeys)),
     Document("kv watch", "kv.watch", "type revision kv prev_kv?"),
-    Document(
-        "snapshot save", "snapshot.save", "path bytes sha256 revision keys node quorum warnings"
-    ),
-    Document(
-        "snapshot status", "snapshot.status", "path bytes sha256 revision keys checksum warnings"
-    ),
-    Document("snapshot restore", "snapshot.restore", f"path ms {keys_of(Replaced)}"),
+    Document("snapshot save", "snapshot.save", keys_of(backup.SavedSnapshot)),
+    Document("snapshot ls", "snapshot.ls", keys_of(backup.SnapshotList)),
+    Document("snapshot status", "snapshot.status", keys_of(backup.SnapshotStatus)),
+    Document("snapshot verify", "snapshot.verify", keys_of(backup.Verification)),
+    Document("snapshot restore", "snapshot.restore", keys_of(backup.RestoredSnapshot)),
     Document("compact", "compact", "revision"),
     Document("alarm list", "alarm.list", "alarms"),
     Document("alarm disarm", "alarm.disarm", "alarms"),

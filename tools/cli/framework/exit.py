@@ -40,14 +40,15 @@ MEANINGS: Mapping[Exit, str] = {
     Exit.NOT_RUNNING: "the cluster or node was not found, or is not running",
     Exit.TIMED_OUT: "the command timed out",
     Exit.PARTLY_DONE: "some nodes or requests failed; `conclave health`: degraded; "
-    "`conclave diagnose` found a cause; `conclave snapshot save` had no quorum",
+    "`conclave diagnose` found a cause; `conclave snapshot save` had no quorum; "
+    "`conclave snapshot verify` found a problem",
     Exit.DEGRADED: "the cluster is not ready (for example, quorum is lost), "
     "or `conclave health` reports it as unavailable",
     Exit.CONFLICT: "the command conflicts with the cluster's current state",
     Exit.BUDGET: "a drill exceeded its budget",
     Exit.VIOLATED: "a drill or check found lost, duplicated or stale data; "
     "`conclave explore` reported a finding",
-    Exit.VOID: "a drill, a check or `conclave explore` was inconclusive",
+    Exit.VOID: "a drill, a check, `conclave explore` or `conclave snapshot verify` was inconclusive",
     Exit.ABORTED: "a drill was aborted, and its faults were removed",
     Exit.NO_PROGRAM: "`conclave run`: the file is not executable",
     Exit.NOT_FOUND: "`conclave run`: the command was not found",
