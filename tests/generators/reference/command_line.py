@@ -96,7 +96,8 @@ DOCUMENTS = (
     Document(
         "up",
         "up",
-        "cluster already_up ready_ms phases_ms nodes_ms endpoints directory status warnings? backup?",
+        "cluster already_up ready_ms phases_ms nodes_ms endpoints directory status warnings? "
+        "backup?",
     ),
     Document("down", "down", "stopped already_down wiped warnings?"),
     Document("ls", "ls", "clusters"),

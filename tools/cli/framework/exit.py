@@ -48,7 +48,8 @@ MEANINGS: Mapping[Exit, str] = {
     Exit.BUDGET: "a drill exceeded its budget",
     Exit.VIOLATED: "a drill or check found lost, duplicated or stale data; "
     "`conclave explore` reported a finding",
-    Exit.VOID: "a drill, a check, `conclave explore` or `conclave snapshot verify` was inconclusive",
+    Exit.VOID: "a drill, a check, `conclave explore` or `conclave snapshot verify` "
+    "was inconclusive",
     Exit.ABORTED: "a drill was aborted, and its faults were removed",
     Exit.NO_PROGRAM: "`conclave run`: the file is not executable",
     Exit.NOT_FOUND: "`conclave run`: the command was not found",
