@@ -23,13 +23,17 @@ from tests.support.etcdutl import snapshot_status
 from tests.support.home import at_home
 from tests.support.host_loss import everything, lose_host
 from tests.support.polling import until
+from tests.support.ports import free_block
 from tests.support.s3_server import BUCKET, SECRET_KEY, running_s3
 
 pytestmark = pytest.mark.e2e
 SCHEDULE = ("--backup-every", "1h", "--backup-to")
-UP = ("up", "-n", "1", "--ports", "auto", "--bcrypt-cost", "4")
 NO_SYNC = ["--unsafe-no-fsync"]
 ROOT = "root", "secret"
+
+
+def up():
+    return "up", "-n", "1", "--ports", str(free_block(3)), "--bcrypt-cost", "4"
 
 
 @pytest.fixture
@@ -73,7 +77,7 @@ def events(home, kind, name="default"):
 @pytest.mark.first_in_ci
 @pytest.mark.parametrize("engine", ENGINES)
 def test_any_moment_comes_back_behind_a_compaction(home, engine, tmp_path):
-    home.done(*UP, *ENGINES[engine], *SCHEDULE, "backups")
+    home.done(*up(), *ENGINES[engine], *SCHEDULE, "backups")
     flush(home)
     with client_of(home) as client:
         lease, unused = client.lease_grant(300), client.lease_grant(400)
@@ -111,11 +115,11 @@ def test_lost_host_comes_back_from_s3_with_its_users(home, other_host, tmp_path)
     recipient = subprocess.check_output([f"{age}-keygen", "-y", key], text=True).strip()
     url = f"s3://{BUCKET}/my backups"
     with running_s3(tmp_path / "s3") as server:
-        assert "no credentials" in home(*UP, *SCHEDULE, url).stderr
+        assert "no credentials" in home(*up(), *SCHEDULE, url).stderr
         home.environment |= server.environment
         other_host.environment |= server.environment
-        assert "NoSuchBucket" in home(*UP, *SCHEDULE, "s3://missing").stderr
-        home.done(*UP, *SCHEDULE, url, "--backup-encrypt-to", recipient)
+        assert "NoSuchBucket" in home(*up(), *SCHEDULE, "s3://missing").stderr
+        home.done(*up(), *SCHEDULE, url, "--backup-encrypt-to", recipient)
         flush(home)
         with client_of(home) as client:
             grant = rpc.AuthUserGrantRoleRequest(user="root", role="root")
@@ -132,8 +136,8 @@ def test_lost_host_comes_back_from_s3_with_its_users(home, other_host, tmp_path)
         assert len(home.document("snapshot", "ls")["snapshots"]) == 1
 
         lose_host(home)
-        assert "--identity" in other_host(*UP, "--from-snapshot", url).stderr
-        other_host.done(*UP, "--from-snapshot", url, "--identity", str(key))
+        assert "--identity" in other_host(*up(), "--from-snapshot", url).stderr
+        other_host.done(*up(), "--from-snapshot", url, "--identity", str(key))
 
         with client_of(other_host, login=ROOT) as client:
             assert (everything(client), client.has_auth()) == (state, True)
@@ -147,7 +151,7 @@ def test_lost_host_comes_back_from_s3_with_its_users(home, other_host, tmp_path)
 
 
 def test_damaged_file_is_named_and_the_restore_says_how_far_it_got(home, tmp_path):
-    home.done(*UP, *SCHEDULE, "backups")
+    home.done(*up(), *SCHEDULE, "backups")
     cluster = Cluster("default")
     flush(home)
     for number in range(3):
@@ -175,7 +179,7 @@ def test_damaged_file_is_named_and_the_restore_says_how_far_it_got(home, tmp_pat
 
 
 def test_writes_that_the_backups_lack_are_never_passed_over_in_silence(home, tmp_path):
-    home.done(*UP, *SCHEDULE, "backups")
+    home.done(*up(), *SCHEDULE, "backups")
     cluster, directory = Cluster("default"), tmp_path / "backups"
     flush(home)
     cluster.kv.put("saved", "v")
@@ -201,7 +205,7 @@ def test_writes_that_the_backups_lack_are_never_passed_over_in_silence(home, tmp
 
 
 def test_restart_continues_the_recording_and_verifies_after_a_day(home, tmp_path):
-    home.done(*UP, *SCHEDULE, "backups")
+    home.done(*up(), *SCHEDULE, "backups")
     flush(home)
     Cluster("default").kv.put("a", "1")
     home.done("snapshot", "verify")
@@ -274,7 +278,7 @@ def test_restore_of_a_connected_etcd_to_the_same_revision_is_noticed(home, tmp_p
 def test_absent_server_makes_the_backup_overdue_and_loses_nothing(home, tmp_path):
     with running_s3(tmp_path / "s3") as server:
         home.environment |= server.environment
-        home.done(*UP, *SCHEDULE, f"s3://{BUCKET}", "--backup-lag", "1s")
+        home.done(*up(), *SCHEDULE, f"s3://{BUCKET}", "--backup-lag", "1s")
         cluster = Cluster("default")
         flush(home)
         server.stop()
@@ -320,7 +324,7 @@ def test_recording_survives_each_member_and_large_revisions(home, engine):
 
 @pytest.mark.long
 def test_deleted_directory_gets_a_new_snapshot(home, tmp_path):
-    home.done(*UP, *SCHEDULE, "backups")
+    home.done(*up(), *SCHEDULE, "backups")
     cluster = Cluster("default")
     cluster.kv.put("a", "1")
     flush(home)
@@ -338,7 +342,7 @@ def test_deleted_directory_gets_a_new_snapshot(home, tmp_path):
 def test_two_machines_in_one_directory_are_told_apart(home, other_host, tmp_path):
     shared = str(tmp_path / "backups")
     for each in (home, other_host):
-        each.done(*UP, *SCHEDULE, shared)
+        each.done(*up(), *SCHEDULE, shared)
         flush(each)
     for each, key in ((other_host, "theirs"), (home, "ours"), (home, "too")):
         each.done("kv", "put", key, "v")

@@ -13,11 +13,15 @@ from conclave.cluster.model.errors import NotRunning
 from tests.e2e.conftest import ENGINES
 from tests.support.home import at_home
 from tests.support.polling import until
+from tests.support.ports import free_block
 
 pytestmark = pytest.mark.e2e
 SCHEDULE = ("--backup-every", "1s", "--backup-keep", "2", "--backup-to", "backups")
-UP = ("up", "-n", "1", "--ports", "auto")
 with_each_engine = pytest.mark.parametrize("engine", ENGINES)
+
+
+def up():
+    return "up", "-n", "1", "--ports", str(free_block(3))
 
 
 @pytest.fixture
@@ -51,7 +55,7 @@ def kinds_of_events(home, *options):
 
 def test_latest_brings_the_data_back_after_a_wipe(home, monkeypatch):
     monkeypatch.chdir(home.directory)
-    home.done(*UP, *SCHEDULE)
+    home.done(*up(), *SCHEDULE)
     cluster = Cluster("default")
     for keys in (1, 2):
         cluster.kv.put(f"k{keys}", "v")
@@ -65,7 +69,7 @@ def test_latest_brings_the_data_back_after_a_wipe(home, monkeypatch):
     creation = f"--from-snapshot {Path(newest['path']).parent}"
     assert creation in home.document("up", "--from-snapshot", "latest")["hint"]
     assert creation in home.document("snapshot", "restore", "latest")["hint"]
-    home.done(*UP, *SCHEDULE)
+    home.done(*up(), *SCHEDULE)
     await_backup(cluster, 0)
     restored = cluster.restore_snapshot("latest")
 
@@ -101,7 +105,7 @@ def test_ordinary_changes_stay_in_one_history_and_a_restore_begins_another(home,
 
 @pytest.mark.long
 def test_schedule_survives_a_killed_supervisor_and_a_loss_names_the_backup(home):
-    home.done(*UP, *SCHEDULE)
+    home.done(*up(), *SCHEDULE)
     cluster = Cluster("default")
     cluster.kv.put("a", "v")
     newest = await_backup(cluster, 1)
@@ -124,7 +128,7 @@ def test_schedule_survives_a_killed_supervisor_and_a_loss_names_the_backup(home)
 
 @pytest.mark.long
 def test_failing_backups_become_overdue_and_recover(home):
-    home.done(*UP, *SCHEDULE)
+    home.done(*up(), *SCHEDULE)
     cluster, directory = Cluster("default"), home.directory / "backups"
     await_backup(cluster, 0)
     directory.rename(away := home.directory / "away")
@@ -151,7 +155,7 @@ def test_failing_backups_become_overdue_and_recover(home):
 @pytest.mark.long
 def test_etcd_with_users_is_backed_up_and_no_file_has_the_password(home):
     password = "not-in-any-file"
-    home.done(*UP, "-c", "real", *ENGINES["etcd"], *SCHEDULE)
+    home.done(*up(), "-c", "real", *ENGINES["etcd"], *SCHEDULE)
     real = Cluster("real")
     real.kv.put("a", "v")
     enable = f"etcdctl user add root:{password} && etcdctl auth enable"
