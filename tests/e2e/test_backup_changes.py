@@ -109,6 +109,20 @@ def test_any_moment_comes_back_behind_a_compaction(home, engine, tmp_path):
     assert home.document("snapshot", "ls")["snapshots"][-1]["revision"] > last + 2
 
 
+def test_lease_that_ends_with_its_keys_is_not_restored(home):
+    home.done(*up(), *SCHEDULE, "backups")
+    with client_of(home) as client:
+        lease, other = client.lease_grant(300), client.lease_grant(400)
+        put(client, b"leased", lease=lease)
+        flush(home)
+        client.lease_revoke(lease)
+
+    home.done("snapshot", "restore", "latest", "--yes")
+
+    with client_of(home) as client:
+        assert client.leases() == [other]
+
+
 def test_lost_host_comes_back_from_s3_with_its_users(home, other_host, tmp_path):
     age = shutil.which("age") or pytest.skip("age is not installed")
     subprocess.run([f"{age}-keygen", "-o", key := tmp_path / "key.txt"], check=True)

@@ -1,8 +1,9 @@
 """Finds the changes that no watch shows: those of leases, users and roles.
 
 They are log entries without a revision. So the member is asked only if its applied index has moved
-more than its revision. Only a snapshot has the hashes of the passwords, so a change of users costs
-one. It is received on another thread, while the keys are recorded as usual.
+more than its revision. The exception is the end of a lease that has keys, which takes a revision.
+Only a snapshot has the hashes of the passwords, so a change of users costs one. It is received on
+another thread, while the keys are recorded as usual.
 """
 
 from __future__ import annotations
@@ -15,6 +16,7 @@ from typing import Any, Final
 
 from conclave.cluster.operations.changes.layout import Users, users_version
 from conclave.node.client.etcd_client import EtcdClient
+from conclave.node.proto import rpc
 
 LOOKUPS_MAX: Final = 4096
 """TTLs that one poll asks for. The others wait."""
@@ -39,6 +41,7 @@ class Extras:
         self._news: dict[str, Any] = {}
         self._offset: int | None = None
         """The applied index minus the revision, at a time when all was known."""
+        self._is_list_due, self._listed_revision = False, 0
         self._list_at_s = self._fetch_at_s = 0.0
         self._threads = ThreadPoolExecutor(1)
         self._fetch: Future[Users] | None = None
@@ -62,9 +65,9 @@ class Extras:
         return known if self._resumed_sum is None else self._resumed_sum
 
     @property
-    def has_users(self) -> bool:
-        """Whether the users of the last poll are recorded, or are among the `news`."""
-        return self.users >= self._users_seen
+    def is_complete(self) -> bool:
+        """Whether the leases and users of the last poll are recorded, or are among the `news`."""
+        return not (self._is_list_due or self._without_ttl) and self.users >= self._users_seen
 
     def note_leases(self, leases: Iterable[int]) -> None:
         """Take the leases of keys. One may be gone before the next list."""
@@ -76,14 +79,15 @@ class Extras:
         """Ask a member that has just served a linearizable read."""
         before = client.status()
         if before.raftAppliedIndex - before.header.revision != self._offset:
-            self._offset = None
+            self._offset, self._is_list_due = None, True
             self._users_seen = client.auth_version()
-            if time.monotonic() >= self._list_at_s:
-                self._list_leases(client)
-                after = client.status()
-                is_quiet = after.raftAppliedIndex - before.raftAppliedIndex <= self._own_entries
-                if is_quiet and after.header.revision == before.header.revision:
-                    self._offset = after.raftAppliedIndex - after.header.revision
+        elif self._leases and before.header.revision != self._listed_revision:
+            self._is_list_due = True
+        if self._is_list_due and time.monotonic() >= self._list_at_s:
+            self._list_leases(client)
+            self._is_list_due, self._listed_revision = False, before.header.revision
+            if self._offset is None:
+                self._offset = self._offset_if_quiet(before, client.status())
         if asked := list(islice(self._without_ttl, LOOKUPS_MAX)):
             ttls = client.granted_ttls(asked)
             self._without_ttl.difference_update(asked)
@@ -98,6 +102,12 @@ class Extras:
     def _add(self, field: str, value: object) -> None:
         if value:
             self._news[field] = value
+
+    def _offset_if_quiet(self, before: rpc.StatusResponse, after: rpc.StatusResponse) -> int | None:
+        is_quiet = after.raftAppliedIndex - before.raftAppliedIndex <= self._own_entries
+        if is_quiet and after.header.revision == before.header.revision:
+            return after.raftAppliedIndex - after.header.revision
+        return None
 
     def _list_leases(self, client: EtcdClient) -> None:
         began_s = time.monotonic()
@@ -122,5 +132,5 @@ class Extras:
             if not self.error:
                 self._news["users"] = users = fetch.result()
                 self.users = users_version(users)
-        if self._fetch is None and not self.has_users and now_s >= self._fetch_at_s:
+        if self._fetch is None and self.users < self._users_seen and now_s >= self._fetch_at_s:
             self._fetch = self._threads.submit(self._fetch_users)

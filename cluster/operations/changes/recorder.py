@@ -229,7 +229,7 @@ class Recorder:
         self._extras.poll(client)
         self._seal()
         self._is_late, self._failures, self._served_s = False, 0, now_s()
-        if self._extras.has_users:
+        if self._extras.is_complete:
             self._complete_s = polled_s
 
     def _seal(self) -> None:

@@ -21,6 +21,12 @@ COUNTER = b"counter"
 SAMPLES = 3
 
 
+def has_lease(client: EtcdClient, lease: int) -> bool:
+    """A member lists what it has applied, so a linearizable read comes first."""
+    client.range(rpc.RangeRequest(key=COUNTER, count_only=True))
+    return lease in client.leases()
+
+
 class Setup(NamedTuple):
     engine: str
     """conclave, etcd or connected."""
@@ -117,12 +123,12 @@ class Cluster:
         self.record.commit(writes)
 
     def _grant(self, lease: int, ttl_s: int) -> None:
-        self.request(lambda client: lease in client.leases() or client.lease_grant(ttl_s, lease))
+        self.request(lambda client: has_lease(client, lease) or client.lease_grant(ttl_s, lease))
         self.leases[lease] = ttl_s
         self.live_leases.add(lease)
 
     def _revoke(self, lease: int) -> None:
-        self.request(lambda client: lease in client.leases() and client.lease_revoke(lease))
+        self.request(lambda client: has_lease(client, lease) and client.lease_revoke(lease))
         self.live_leases.remove(lease)
         self.record.commit({name: None for name, e in self.record.now.items() if e.lease == lease})
 
@@ -185,8 +191,8 @@ class Cluster:
         self.await_saved()
         buckets = self._check_state(self.record.revision, "")
         leases = {int.from_bytes(each, "big") for each in buckets[b"lease"]}
-        if (leases, set(buckets[b"authUsers"])) != (self.live_leases, self.users):
-            raise Violation(f"the newest state has the leases {leases}, or other users")
+        if differing := leases ^ self.live_leases | set(buckets[b"authUsers"]) ^ self.users:
+            raise Violation(f"the newest state differs in the leases or users {differing}")
         for revision in self.dice.choices(self.restorable(), k=SAMPLES):
             self._check_state(revision, f"--rev {revision}")
 
