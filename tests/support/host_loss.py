@@ -6,11 +6,13 @@ from contextlib import suppress
 import psutil
 
 from conclave.node.client.ranges import paged
+from conclave.node.proto import rpc
 
 
 def everything(client, revision=0):
     """All keys, with their values, revisions, versions and leases."""
-    revision = revision or client.status().header.revision
+    probe = rpc.RangeRequest(key=b"\0", count_only=True)  # the status of a follower may be behind
+    revision = revision or client.range(probe).header.revision
     return list(paged(client.page, b"\0", b"\0", revision))
 
 
