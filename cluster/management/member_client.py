@@ -83,7 +83,7 @@ class Members:
                 except CallFailed as error:
                     if not _needs_user(error):
                         raise
-                    client.range(rpc.RangeRequest(key=b"health", count_only=True))
+                    client.linearizable_header()
         except ClientError as error:
             committed = isinstance(error, CallFailed) and error.status == Status.NOT_FOUND
             if not (committed or _needs_user(error)):
@@ -94,7 +94,7 @@ class Members:
         etcd checks the user and the permissions after that."""
         try:
             with self._client([endpoint], timeout_s) as client:
-                client.range(rpc.RangeRequest(key=b"health", count_only=True))
+                client.linearizable_header()
         except ClientError as error:
             denied = isinstance(error, CallFailed) and error.status == Status.PERMISSION_DENIED
             return denied or _needs_user(error)

@@ -298,6 +298,10 @@ class EtcdClient:
         pairs = zip(lease_ids, found, strict=True)
         return {lease_id: each.grantedTTL for lease_id, each in pairs if each.grantedTTL > 0}
 
+    def linearizable_header(self) -> rpc.ResponseHeader:
+        """Read through the quorum. The header's revision has all acknowledged writes."""
+        return self.range(rpc.RangeRequest(key=b"health", count_only=True)).header
+
     def leases(self) -> list[int]:
         """List the IDs of all leases."""
         answer = self._read("Lease/LeaseLeases", rpc.LeaseLeasesRequest().SerializeToString())

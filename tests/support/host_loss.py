@@ -6,13 +6,11 @@ from contextlib import suppress
 import psutil
 
 from conclave.node.client.ranges import paged
-from conclave.node.proto import rpc
 
 
 def everything(client, revision=0):
     """All keys, with their values, revisions, versions and leases."""
-    probe = rpc.RangeRequest(key=b"\0", count_only=True)  # the status of a follower may be behind
-    revision = revision or client.range(probe).header.revision
+    revision = revision or client.linearizable_header().revision  # a status may be behind
     return list(paged(client.page, b"\0", b"\0", revision))
 
 

@@ -23,7 +23,6 @@ from conclave.cluster.observe.agreement import NO_MAJORITY
 from conclave.cluster.operations.access import Access
 from conclave.node.client.etcd_client import CallFailed, ClientError, EtcdClient
 from conclave.node.client.token import REJECTED
-from conclave.node.proto import rpc
 from conclave.transport.grpc import Status
 
 NO_QUORUM: Final = "there is no quorum, so the snapshot may lack acknowledged writes"
@@ -131,7 +130,7 @@ def _is_confirmed(client: EtcdClient) -> bool:
         CallFailed: its data is corrupt.
     """
     try:
-        client.range(rpc.RangeRequest(key=b"health", count_only=True))
+        client.linearizable_header()
     except CallFailed as error:
         if error.status == Status.DATA_LOSS:
             raise

@@ -47,7 +47,6 @@ STUCK_S: Final = 5.0
 """A watch that is behind and delivers nothing for this long is left."""
 PATIENCE_S: Final = 5.0
 """How long the recorder tries the members before it exits."""
-PROBE: Final = rpc.RangeRequest(key=b"health", count_only=True)
 
 
 class Report(TypedDict):
@@ -179,8 +178,8 @@ class Recorder:
         self._seal()
 
     def _read(self, client: EtcdClient) -> rpc.ResponseHeader:
-        """The header of a linearizable read. Its revision has all acknowledged writes."""
-        header = client.range(PROBE).header
+        """The header of a linearizable read, if the member belongs to the recorded cluster."""
+        header = client.linearizable_header()
         if self._job.cluster_id not in (0, header.cluster_id):
             raise Unreachable(f"{self._endpoint} belongs to a different cluster")
         if self._writer is not None and header.cluster_id != self._end.cluster_id:

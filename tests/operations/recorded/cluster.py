@@ -23,7 +23,7 @@ SAMPLES = 3
 
 def has_lease(client: EtcdClient, lease: int) -> bool:
     """A member lists what it has applied, so a linearizable read comes first."""
-    client.range(rpc.RangeRequest(key=COUNTER, count_only=True))
+    client.linearizable_header()
     return lease in client.leases()
 
 

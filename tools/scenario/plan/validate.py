@@ -79,7 +79,7 @@ from conclave.tools.settings.shell_command import shell_command
 FIXED_RANDOM = Random(0)  # noqa: S311  only syntax and counts matter
 
 ROUNDS_MAX: Final = 3
-"""Repeated steps are checked so often. Three kills take the quorum of five nodes."""
+"""How many repetitions of a step are checked. Five nodes lose their quorum after three kills."""
 FAULT_EXAMPLES: Final[Mapping[type[Step], str]] = {
     Link: "for example link: {ways: n1-n2, block: true}; or use delay, loss or profile",
     Slow: "for example slow: {nodes: n1, cpu: 20%}; or use fsync, disk or clock",

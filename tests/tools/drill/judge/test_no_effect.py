@@ -24,7 +24,7 @@ from tests.tools.drill.judge.test_judge import play
 from tests.tools.drill.row import MS, fault, row
 
 N1 = ("n1",)
-NOBODY: dict[str, Any] = {"resolved": [], "done": []}
+NO_NODES: dict[str, Any] = {"resolved": [], "done": []}
 UNCHANGED = {"resolved": ["n1"], "done": []}
 CHANGED = {"resolved": ["n1"], "done": ["n1"]}
 SET = {"resolved": ["n1"], "faults": [{"id": 9}]}
@@ -49,8 +49,8 @@ class Executed(NamedTuple):
 NO_EFFECT = [
     Executed(steps.Start(nodes=N1), UNCHANGED),
     Executed(steps.Resume(nodes=N1), UNCHANGED),
-    Executed(steps.Heal(), NOBODY),
-    Executed(steps.Restart(nodes=("down",)), NOBODY),
+    Executed(steps.Heal(), NO_NODES),
+    Executed(steps.Restart(nodes=("down",)), NO_NODES),
     Executed(steps.Restart(nodes=("down",)), CHANGED, "exited"),
     Executed(steps.Restart(nodes=N1), CHANGED, "paused"),
     Executed(steps.Kill(nodes=N1), UNCHANGED, "exited"),
@@ -61,11 +61,11 @@ NO_EFFECT = [
     Executed(steps.Slow(nodes=N1, cpu=0.5), SET, "paused", "cpu"),
     Executed(steps.Partition(groups=(N1,)), SET, "exited", "link", "n2:n1", has_hit=True),
     Executed(steps.Partition(groups=(N1,)), SET, "paused", "link", "n2:n1", has_hit=True),
-    Executed(steps.Exec(command="nosuchcmd", allow_failure=True), {**NOBODY, "failed": True}),
+    Executed(steps.Exec(command="nosuchcmd", allow_failure=True), {**NO_NODES, "failed": True}),
     Executed(steps.Transfer(to="n1"), {"from": "n1", "to": "n1"}),
     Executed(steps.Defrag(nodes=N1, if_free=0.9), UNCHANGED),
-    Executed(steps.Promote(), NOBODY),
-    Executed(steps.Remove(nodes=("down",)), NOBODY),
+    Executed(steps.Promote(), NO_NODES),
+    Executed(steps.Remove(nodes=("down",)), NO_NODES),
     Executed(steps.Replace(nodes=("down",)), CHANGED, "exited"),
     Executed(steps.Slow(nodes=("learners",), cpu=0.5), {"resolved": [], "faults": []}),
     Executed(steps.Slow(nodes=N1, cpu=0.5), SET, "exited", "cpu"),
