@@ -78,6 +78,7 @@ if TYPE_CHECKING:
     from conclave.cluster.model.point import TrapFault
     from conclave.cluster.model.reconfigured import Reconfigured
     from conclave.cluster.model.recovery import Recovery
+    from conclave.cluster.model.repair import AutoRepairDocument, RepairDocument
     from conclave.cluster.model.service_settings.settings import ServiceSettings
 
 __all__ = ["ClusterClient", "KnownCluster", "known_clusters"]
@@ -111,7 +112,7 @@ OWN_LIMITS_MS = {
     "restore": RESTORE_MS,
     **dict.fromkeys(("recover", "install", "reconfigure", "kv.restore"), OPERATION_MS),
     **dict.fromkeys(("snapshot.save", "snapshot.status", "snapshot.restore"), OPERATION_MS),
-    **dict.fromkeys(("snapshot.list", "snapshot.verify"), OPERATION_MS),
+    **dict.fromkeys(("snapshot.list", "snapshot.verify", "repair", "repair.pause"), OPERATION_MS),
 }
 """For commands without `timeout_ms`. Each limits the time without progress."""
 
@@ -182,6 +183,21 @@ class ClusterClient:
         deadline_ms = min(probing_ms + DIAGNOSIS_MS, DEADLINE_MAX_MS)
         found = self.call("diagnose", deadline_ms=deadline_ms, for_ms=for_ms, since_ms=since_ms)
         return cast("DiagnosisDocument", found)
+
+    def repair(
+        self, *, dry_run: bool = False, steps: Sequence[str] | None = None
+    ) -> RepairDocument:
+        """Perform the steps that the hints name, or only those with some IDs."""
+        ids = None if steps is None else list(steps)
+        return cast("RepairDocument", self.call("repair", dry_run=dry_run, steps=ids))
+
+    def pause_repairs(self, *, for_ms: int | None = None) -> AutoRepairDocument:
+        """Pause `--auto-repair`, and wait for the end of its present step."""
+        return cast("AutoRepairDocument", self.call("repair.pause", for_ms=for_ms))
+
+    def resume_repairs(self) -> AutoRepairDocument:
+        """End that pause, and retry the steps that were given up."""
+        return cast("AutoRepairDocument", self.call("repair.resume"))
 
     def token(self) -> str:
         """The token by which the nodes recognise their supervisor; it permits every request.

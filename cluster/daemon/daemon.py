@@ -64,6 +64,7 @@ from conclave.cluster.management.members.transfers import Transfers
 from conclave.cluster.management.process_commands import ProcessCommands
 from conclave.cluster.management.program import NODE, Program
 from conclave.cluster.management.registry import NodeRegistry
+from conclave.cluster.management.repair.repairs import Repairs
 from conclave.cluster.management.service_commands import ServiceCommands
 from conclave.cluster.management.trace_commands import TraceCommands
 from conclave.cluster.model.backup import is_s3
@@ -191,6 +192,7 @@ class Daemon:
             on_spawned=lambda node: engine.on_spawned(node, self._registry.page_path(node.name)),
             on_removed=lambda node: controller.retirement.retire(node),
             concerns=self._concerns,
+            store_fault=engine.store_fault,
         )
         self.supervisor = Supervisor(config, self._registry.rows(), self.events, hooks, engine.view)
         self._tracker = engine.tracker(self.supervisor)
@@ -252,6 +254,17 @@ class Daemon:
         self._seeding = Seeding(config, replacement, worker, self.events)
         reconfiguration = Reconfiguration(self._commands, self._registry, paths, requests, turns)
         self._reconciliation = Reconciliation(turns, [replacement, controller, reconfiguration])
+        self._repairs = Repairs(
+            self._commands,
+            self.call,
+            paths,
+            turns,
+            self._diagnosis,
+            backups,
+            self._comparer,
+            self._access,
+            self._job_access,
+        )
         self._certificates: ConnectionCheck | None = None
         if credentials is not None and not config.target:
             from conclave.cluster.settings import connection_check  # loads cryptography
@@ -289,6 +302,7 @@ class Daemon:
 
     def _note_transfer(self) -> None:
         self._diagnosis.note_transfer()
+        self._repairs.note_transfer()
         self._outages.take_transfer(self.events.now_ms(), self.supervisor.readiness.leadership.term)
 
     # Start and stop.
@@ -335,6 +349,7 @@ class Daemon:
             asyncio.create_task(self._start_and_reconcile(progress, launched_at)),
             asyncio.create_task(self._sample_forever()),
             asyncio.create_task(self._backups.run()),
+            asyncio.create_task(self._repair_after_start()),
             asyncio.create_task(dashboard.reopen()),
             asyncio.create_task(MetricsPort(self.supervisor, management.handle).run()),
             asyncio.create_task(linked.keep_linked()),
@@ -370,6 +385,12 @@ class Daemon:
             return
         await self._start(progress, launched_at)
         await self._reconciliation.keep_trying()
+
+    async def _repair_after_start(self) -> None:
+        """Until then, nodes that are down belong to the start."""
+        while not self.supervisor.health.is_recording:
+            await asyncio.sleep(EVERY_S)
+        await self._repairs.run()
 
     async def _start(self, progress: ProgressPipe, launched_at: float) -> None:
         startup = Startup(
@@ -738,6 +759,8 @@ class Daemon:
             unfinished=[each.text for each in self._reconciliation.unfinished()],
             access=check.reasons(now_s) if check else [],
             backups=self._backups.document(),
+            unmanaged={each: self._engine.can_repair(each) for each in self.supervisor.nodes.names},
+            warnings=self._repairs.warnings(),
             certificates=[Certificate(*each) for each in expiring],
         )
 

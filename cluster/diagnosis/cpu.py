@@ -12,7 +12,7 @@ from typing import Any, Final
 
 import msgspec
 
-from conclave.cluster.diagnosis.finding import Finding, beside, found_at, moving_leader, percent
+from conclave.cluster.diagnosis.finding import Finding, beside, found_at, percent
 from conclave.cluster.diagnosis.signals import THROTTLED, Member, Signals
 from conclave.wording import format_measured, listed
 
@@ -121,7 +121,7 @@ def _starved(seen: Signals, member: Member, *, is_shared: bool) -> Finding:
         text=f"{text} {why}",
         evidence=evidence,
         details=details,
-        next=step + moving_leader(seen.measured, node),
+        next=step,
         weight_ms=max(member.stall_ms, member.silence_ms / 10),
     )
 

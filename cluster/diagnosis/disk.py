@@ -16,7 +16,6 @@ from conclave.cluster.diagnosis.finding import (
     beside,
     command,
     found_at,
-    moving_leader,
 )
 from conclave.cluster.diagnosis.signals import RAFT_BYTES, Member, Signals
 from conclave.wording import format_measured, format_size, listed, noun_for
@@ -153,8 +152,7 @@ def _slow(seen: Signals, member: Member, *, is_shared: bool) -> Finding:
         text=text,
         evidence=evidence,
         details={"kind": kind},
-        next=f"check {where} with iostat -x 1, and move other writers or the data to another disk"
-        + moving_leader(seen.measured, node),
+        next=f"check {where} with iostat -x 1, and move other writers or the data to another disk",
         weight_ms=sync_ms if kind == "slow" else max(stall_ms, STALL_MS),
     )
 

@@ -16,8 +16,6 @@ IDLE_CPU: Final = 0.1
 IDLE_QUEUED: Final = 0.3
 """A silent process that uses and awaits a CPU for less than these fractions of the time is
 frozen."""
-HARMLESS_EXITS: Final = ("SIGKILL", "SIGTERM", "exit code 0")
-"""After these, the next step is a start. Any other exit has its reason in the log."""
 
 
 def find(seen: Signals, earlier: Sequence[Finding]) -> Iterator[Finding]:
@@ -50,12 +48,6 @@ def _exited(seen: Signals, member: Member) -> Finding:
     # The last sample of a past incident can be older than the member's return.
     is_down = member.last.presence == "down" and not measured.is_past
     ending = next((each.exit for each in reversed(member.samples) if each.exit), "")
-    if measured.is_external:
-        step = f"read the log of {name} on its machine" + ", then start it" * is_down
-    elif is_down and ending.startswith(HARMLESS_EXITS):
-        step = command(measured, f"start {name}")
-    else:
-        step = command(measured, f"logs {name}")
     return Finding(
         cause="down",
         node=name,
@@ -67,7 +59,9 @@ def _exited(seen: Signals, member: Member) -> Finding:
         else "Its process does not run.",
         evidence={"down_s": _seconds(member, "down")},
         details={"kind": "exited", **({"exit": ending} if ending else {})},
-        next=step,
+        next=f"read the log of {name} on its machine"
+        if measured.is_external
+        else command(measured, f"logs {name}"),
         weight_ms=OUTAGE_MS,
     )
 

@@ -52,17 +52,6 @@ def command(measured: Measurements, words: str) -> str:
     return f"conclave {words} --endpoints URL"
 
 
-def moving_leader(measured: Measurements, node: str | None) -> str:
-    """The end of a next step, if a slow member is the leader."""
-    last = measured.samples[-1]
-    if node is None or node != last.leader or len(last.members) == 1:
-        return ""
-    how = command(measured, "transfer")
-    if measured.is_external:
-        how = "etcdctl move-leader ID, with its ID from etcdctl member list"
-    return f". Until then, let another member lead: {how}"
-
-
 def percent(fraction: float) -> str:
     return f"{100 * fraction:.0f} %"
 

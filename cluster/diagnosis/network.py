@@ -23,7 +23,6 @@ from conclave.cluster.diagnosis.finding import (
     Finding,
     beside,
     found_at,
-    moving_leader,
     percent,
 )
 from conclave.cluster.diagnosis.sample import Sample
@@ -237,7 +236,6 @@ def _finding(seen: Signals, node: str, leader: str, slow: list[Link], links: lis
         text=f"{text} The processes and disks at both ends do not explain that.",
         evidence=evidence,
         details={"kind": kind, **({} if node == leader else {"link": f"{leader}-{node}"})},
-        next=f"check the network from {node} to {peers}, for example with mtr"
-        + moving_leader(seen.measured, node),
+        next=f"check the network from {node} to {peers}, for example with mtr",
         weight_ms=max(worst.excess_ms, DELAY_MS),
     )

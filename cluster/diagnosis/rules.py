@@ -10,6 +10,7 @@ from __future__ import annotations
 from typing import Final, NamedTuple
 
 from conclave.cluster.diagnosis import cpu, disk, down, load, network, reasons, space, undecided
+from conclave.cluster.diagnosis.advice import with_successor
 from conclave.cluster.diagnosis.finding import Finding
 from conclave.cluster.diagnosis.sample import Measurements
 from conclave.cluster.diagnosis.signals import Signals
@@ -42,6 +43,6 @@ def diagnose(measured: Measurements) -> Diagnosis:
         findings += list(rule(seen, findings))
     findings.sort(key=lambda each: -each.weight_ms)
     return Diagnosis(
-        [each.document() for each in findings],
+        [each.document() for each in with_successor(seen, findings)],
         [*disk.not_seen(seen, findings), *undecided.not_seen(seen, findings)],
     )

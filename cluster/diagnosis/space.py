@@ -8,7 +8,6 @@ from typing import Any, Final
 from conclave.cluster.diagnosis.finding import OUTAGE_MS, Finding, command, percent
 from conclave.cluster.diagnosis.sample import Measurements, MemberSample
 from conclave.cluster.diagnosis.signals import Member, Signals
-from conclave.cluster.model.hints import DEFRAG, FREE_SPACE_HINT, LARGER_QUOTA, for_cluster
 from conclave.wording import format_duration, format_size, listed
 
 NEARLY_FULL: Final = 0.8
@@ -118,9 +117,6 @@ def _finding(
     measured, kind = seen.measured, details.get("kind")
     verb = "was" if measured.is_past else "is"
     summary = f"the database {verb} {'full' if has_alarm else 'nearly full'}"
-    step = _step(measured, kind, has_alarm=has_alarm)
-    if measured.is_past:  # the problem may be solved, and a compaction discards history
-        step = f"{command(measured, 'health')} shows whether space is still short"
     return Finding(
         cause="space",
         node=None,
@@ -128,25 +124,6 @@ def _finding(
         text=text,
         evidence=evidence,
         details=details,
-        next=step,
+        next=f"{command(measured, 'health')} shows whether space is still short",
         weight_ms=OUTAGE_MS if has_alarm else WARNING_MS,
     )
-
-
-def _step(measured: Measurements, kind: str | None, *, has_alarm: bool) -> str:
-    """It names a compaction or a deletion only if less is not enough."""
-    if measured.is_external:
-        guide = ", as in 'Maintenance' in etcd's operations guide"
-        larger, disarm = "raise --quota-backend-bytes", "etcdctl alarm disarm"
-        then = f", then {disarm}" * has_alarm
-        defrag, compact = f"defragment{guide}{then}", f"compact and defragment{guide}{then}"
-    else:
-        larger, disarm = LARGER_QUOTA, "conclave alarm disarm"
-        then = f" && {disarm}" * has_alarm
-        defrag, compact = f"{DEFRAG}{then}", FREE_SPACE_HINT
-    steps: dict[str | None, str] = {
-        "alarm": disarm,
-        "fragmentation": defrag,
-        "keys": f"{larger}{then}; or delete keys that are not needed, then {compact}",
-    }
-    return for_cluster(measured.cluster, steps.get(kind, compact), others_run=True)

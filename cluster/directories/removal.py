@@ -33,13 +33,15 @@ from conclave.cluster.host.reports import keep_reports
 from conclave.cluster.model.errors import ClusterError, Held
 from conclave.cluster.model.names import NODE_NAME
 
-CLUSTER_FOLDERS = re.compile(r"n\d+|removed|saved|(tls|kube)(\.new)?|sockets|services|\.load-\w+")
+CLUSTER_FOLDERS = re.compile(
+    r"n\d+|removed|saved|snapshots|(tls|kube)(\.new)?|sockets|services|\.load-\w+"
+)
 NODE_FILES = re.compile(r"db(\.(mark|fatal|synced))?|rescued|log(\.\d+)?")
 IDENTIFYING_FILES = ("cluster.json", "supervisor.log", WIPED, "supervisor.lock")
 """In the order of their deletion."""
 DOCUMENTS = (
     *("cluster", "ports", "peers", "started", "dashboard", "ephemeral", "services", "backups"),
-    *("recording", "unsaved", "verified"),
+    *("recording", "unsaved", "verified", "repairs"),
 )
 CLUSTER_FILES = frozenset(
     {

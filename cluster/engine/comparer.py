@@ -23,8 +23,7 @@ from itertools import combinations
 from math import inf
 from typing import Final
 
-from conclave.cluster.model.document import Event, HealthReason
-from conclave.cluster.model.hints import for_cluster
+from conclave.cluster.model.document import Event, HealthReason, ReasonCode
 from conclave.cluster.model.state import State
 from conclave.cluster.observe.agreement import Comparison, Difference
 from conclave.cluster.observe.comparison import Candidate, compare
@@ -44,11 +43,6 @@ REPEATS_MAX: Final = 8
 SUSPICION_S: Final = 5.0
 HEALTH_WAIT_S: Final = 3.0
 """How long a question about the health waits for a comparison that is due."""
-DISPUTE_HINT: Final = "start the missing members, or restore a backup from before the difference"
-REPLACE_HINT: Final = (
-    "once all other members run, stop it, remove it with etcdctl member remove, and add it again "
-    "without its data"
-)
 
 
 class Comparer:
@@ -200,20 +194,15 @@ class Comparer:
             elif old is not None:
                 self._supervisor.events.append("member.agrees", name)
         known = {e.name: self._differing[e.id] for e in candidates if e.id in self._differing}
-        reasons = [self._reason(name, difference) for name, difference in known.items()]
+        reasons = [_reason(name, difference) for name, difference in known.items()]
         # Without a majority now, an earlier one may have decided.
         if text := next((e.dispute for e in (found, self._hashed) if e.is_open(known)), ""):
-            reasons.append({"member": None, "code": "differs", "text": text, "hint": DISPUTE_HINT})
+            reasons.append({"member": None, "code": "differs", "text": text})
         self._is_disputed = bool(found.dispute)
         self._on_result(self._differing)
         self._supervisor.health.note_comparison(reasons, self._hashed.not_seen())
 
-    def _reason(self, name: str, difference: Difference) -> HealthReason:
-        config = self._supervisor.config
-        own_hint = for_cluster(config.name, f"conclave replace {name}")
-        return {
-            "member": name,
-            "code": "differs" if difference.is_of_data else "foreign",
-            "text": difference.sentence(name),
-            "hint": REPLACE_HINT if config.target else own_hint,
-        }
+
+def _reason(name: str, difference: Difference) -> HealthReason:
+    code: ReasonCode = "differs" if difference.is_of_data else "foreign"
+    return {"member": name, "code": code, "text": difference.sentence(name)}

@@ -21,6 +21,7 @@ from typing import Final
 
 import msgspec
 
+from conclave.cluster.diagnosis.steps.etcd_crash import LOG_LINES, store_fault
 from conclave.cluster.engine.binary import find_etcd, flags_of
 from conclave.cluster.engine.child_main import MemberOrder, RelayOrder
 from conclave.cluster.engine.command import MemberAddress, check_timeouts, chosen_flags, command
@@ -29,6 +30,7 @@ from conclave.cluster.engine.observer import Observed, Observer
 from conclave.cluster.engine.own import Engine, Fork
 from conclave.cluster.engine.stores.etcd_log import join_refusal, start_refusal
 from conclave.cluster.faults.fault import CpuFault, InjectedFault, PauseFault
+from conclave.cluster.host.log_file import last_lines
 from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.model.errors import BadRequest, Conflict, StartFailed
 from conclave.cluster.model.names import node_number
@@ -233,6 +235,9 @@ class EtcdEngine(Engine):
             "--engine etcd does not support --power-loss: etcd does not record what it has synced",
             hint=HINT,
         )
+
+    def store_fault(self, node: Node) -> str:
+        return store_fault(last_lines(self._paths.log(node.name), LOG_LINES))
 
     def peer_url(self, name: str) -> str:
         """The relay's port for a member. It never changes."""

@@ -10,6 +10,7 @@ processes.
 
 from __future__ import annotations
 
+import asyncio
 import secrets
 from collections.abc import Awaitable, Callable, Collection, Iterable
 from typing import TYPE_CHECKING, Protocol, TypeAlias
@@ -118,6 +119,23 @@ class Engine(Protocol):
     async def await_login(self, method: str) -> None:
         """Wait until the supervisor has the token that a command needs."""
         return
+
+    def can_repair(self, name: str) -> str:
+        """Why `start` and `replace` cannot act on a member; "" = they can."""
+        return ""
+
+    async def inspect(self, node: Node) -> None:
+        """Note in a node that does not serve what its machine shows, such as a missing store.
+
+        Raises:
+            ClusterError: the machine cannot be asked.
+        """
+        if node.database and node.starts and not await asyncio.to_thread(node.database.exists):
+            node.store_fault = node.store_fault or f"{node.database} is missing"
+
+    def store_fault(self, node: Node) -> str:
+        """`Node.store_fault` after a failed start. conclave's nodes report that themselves."""
+        return ""
 
     def client_url(self, name: str) -> str:
         """Where clients connect to a node; "" = at the port that the supervisor has reserved."""

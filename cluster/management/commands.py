@@ -33,7 +33,7 @@ from conclave.cluster.model.errors import (
     PartlyDone,
     Stopping,
 )
-from conclave.cluster.model.external import not_permitted
+from conclave.cluster.model.external import Kind, not_permitted
 from conclave.cluster.model.params import parse_params
 from conclave.cluster.model.selector import Candidate, resolve_all
 from conclave.cluster.model.state import DOWN, State
@@ -86,6 +86,7 @@ class Commands:
         self.parts = Parts(services, supervisor.faults)
         self.random = random
         self._handlers: dict[str, Handler] = {}
+        self._changing = 0
         self._hit: list[str] = []
         """The nodes that running commands hit. These nodes may still look healthy."""
 
@@ -107,6 +108,8 @@ class Commands:
             BadRequest: unknown command, or a parameter is unknown or has the wrong type.
             ClusterError: as the command says.
         """
+        changes = method in METHODS and Kind.OBSERVED not in METHODS[method].engines
+        self._changing += changes
         try:
             return await self._call(method, params)
         except ClusterError as error:
@@ -115,6 +118,13 @@ class Commands:
                     error.hint, self.supervisor.config.name, self.engine.kind
                 )
             raise
+        finally:
+            self._changing -= changes
+
+    @property
+    def is_changing(self) -> bool:
+        """Whether a command runs that does more than observe."""
+        return self._changing > 0
 
     def check_method(self, method: str) -> None:
         """Raise `BadRequest` unless this kind of cluster permits a command."""

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Final
 
 from conclave.cluster.management.commands import Commands, Result
 from conclave.cluster.management.params import Diagnose
-from conclave.cluster.model.diagnosis import Cause
+from conclave.cluster.model.diagnosis import Cause, DiagnosisDocument
 from conclave.cluster.model.document import HealthDocument, Reign, StatusDocument
 from conclave.cluster.model.errors import BadRequest, Conflict
 from conclave.cluster.settings.config import ClusterPaths
@@ -109,11 +109,12 @@ class DiagnosisCommands:
         try:
             if params.since_ms is not None:
                 return await self._recorded(params.since_ms / 1e3)
-            return await self._live((params.for_ms or FOR_MS) / 1e3)
+            return await self.live((params.for_ms or FOR_MS) / 1e3)
         finally:
             self._running -= 1
 
-    async def _live(self, seconds: float) -> Result:
+    async def live(self, seconds: float) -> DiagnosisDocument:
+        """Probe the members for some seconds."""
         from conclave.cluster.measurement.live import diagnose_live
 
         await self._supervisor.health.measure_disks()

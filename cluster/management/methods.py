@@ -12,7 +12,7 @@ from collections.abc import Mapping
 from typing import NamedTuple
 
 from conclave.cluster.management import params
-from conclave.cluster.model import backup, diagnosis, document, recovery
+from conclave.cluster.model import backup, diagnosis, document, recovery, repair
 from conclave.cluster.model.external import PROCEDURES, Kind
 from conclave.cluster.model.params import Params
 from conclave.cluster.model.reconfigured import Reconfigured
@@ -35,6 +35,7 @@ class Method(NamedTuple):
 LOCAL = Kind.LOCAL
 DRILLS = LOCAL | Kind.TARGET
 MAINTENANCE = DRILLS | Kind.MAINTAINED
+REPAIRS = LOCAL | Kind.MAINTAINED
 ALL = MAINTENANCE | Kind.OBSERVED
 AFFECTED, CHANGED = document.Affected, document.FaultsChanged
 SECTIONS: Mapping[str, Mapping[str, Method]] = {
@@ -44,6 +45,14 @@ SECTIONS: Mapping[str, Mapping[str, Method]] = {
         "leader": Method(ALL, Params, document.LeaderDocument, "Same as `GET /v1/leader`."),
         "history": Method(ALL, Params, document.HistoryDocument, "Same as `GET /v1/history`."),
         "diagnose": Method(ALL, params.Diagnose, diagnosis.DiagnosisDocument),
+        "repair": Method(ALL & ~Kind.TARGET, params.Repair, repair.RepairDocument),
+        "repair.pause": Method(REPAIRS, params.PauseRepairs, repair.AutoRepairDocument),
+        "repair.resume": Method(
+            REPAIRS,
+            Params,
+            repair.AutoRepairDocument,
+            "End the pause of `--auto-repair`, and retry the steps that it has given up.",
+        ),
         "ping": Method(
             ALL,
             Params,

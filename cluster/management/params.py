@@ -189,6 +189,24 @@ class Diagnose(Params, frozen=True):
     """Instead, explain the incidents of this past period from the supervisor's records."""
 
 
+class Repair(Params, frozen=True):
+    """Perform the steps that the hints name, one at a time, as `conclave repair --yes` does. If the
+    client disconnects, the present step goes on, and no further one begins. The result's `health`
+    shows whether the cluster is repaired."""
+
+    dry_run: bool = False
+    """Only return the steps."""
+    steps: Group | None = None
+    """Perform only the steps with these IDs, such as those of a dry run."""
+
+
+class PauseRepairs(Params, frozen=True):
+    """Pause `--auto-repair`, also across restarts. It responds when no automatic step runs."""
+
+    for_ms: Milliseconds | None = None
+    """Resume after this time."""
+
+
 class Wait(Params, frozen=True):
     """Wait until a condition holds."""
 

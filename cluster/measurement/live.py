@@ -15,6 +15,7 @@ from typing import Any, Final
 
 import msgspec
 
+from conclave.cluster.diagnosis.advice import advised
 from conclave.cluster.diagnosis.reasons import lasting
 from conclave.cluster.diagnosis.rules import diagnose
 from conclave.cluster.diagnosis.sample import Durations, Measurements, Sample
@@ -74,7 +75,7 @@ async def diagnose_live(
         "cluster": supervisor.config.name,
         "began": rfc3339(datetime.fromtimestamp(samples[0].at - samples[0].seconds, UTC)),
         "ended": rfc3339(datetime.fromtimestamp(samples[-1].at, UTC)),
-        "causes": causes,
+        "causes": advised(causes, supervisor.health.situation(), access.name),
         "not_seen": not_seen,
         "warnings": [
             each["text"] + (f"; try: {each['hint']}" if "hint" in each else "")

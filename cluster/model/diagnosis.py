@@ -24,7 +24,7 @@ class Cause(TypedDict):
     """The evidence in numbers. Each name ends with its unit."""
     details: dict[str, Any]
     """What is known of `link`, `kind`, `request`, `client`, `prefix`, `prefixes`, `processes`,
-    `exit`, `code` and `candidates`."""
+    `exit`, `code`, `candidates` and `successor`, a follower that would lead better."""
     next: str
     """The next step. For `undecided`, it says what would decide."""
 

@@ -61,7 +61,14 @@ ReasonCode: TypeAlias = Literal[
     "unreachable",
     "warning",
 ]
-WarningCode: TypeAlias = Literal["disk-low", "quota-near", "certificate-expiring", "mixed-versions"]
+WarningCode: TypeAlias = Literal[
+    "disk-low",
+    "quota-near",
+    "certificate-expiring",
+    "mixed-versions",
+    "repair-paused",
+    "repair-abandoned",
+]
 Operation: TypeAlias = Literal["add", "remove", "replace", "recover", "restore", "reconfigure"]
 EVENT_SNAPSHOT = "snapshot"
 """Type of the first line of a followed event stream, which has `seq`, `status` and `actions`."""

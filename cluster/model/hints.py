@@ -19,7 +19,7 @@ LARGER_QUOTA = "conclave up --rolling --quota-backend-bytes SIZE"
 VERBS = (
     "up|down|rm|start|stop|restart|resume|heal|add|promote|remove|replace|recover|wait|status"
     "|compact|defrag|alarm disarm|snapshot save FILE|snapshot restore (?:FILE|/[^\\s,;]+)"
-    "|kill|logs|health|diagnose|kube up|kube down"
+    "|kill|logs|repair|health|diagnose|kube up|kube down"
 )
 ARGUMENT = (
     r"n\d+|all|down|paused|running|healthy|leader|followers|learners|supervisor"
@@ -57,10 +57,3 @@ def for_repetition(cluster: str, hint: str) -> str:
 def free_connections_hint(node: str, port: int) -> str:
     """The hint for a node at its limit of client connections."""
     return f"conclave restart {node}  # closes them; `ss -tnp dport = :{port}` shows their programs"
-
-
-def free_space_hint(allows_maintenance: bool) -> str:
-    """The hint for the NOSPACE alarm. A connected cluster may not allow maintenance."""
-    if allows_maintenance:
-        return FREE_SPACE_HINT
-    return "connect with --allow-maintenance, or follow 'Maintenance' in etcd's operations guide"

@@ -17,6 +17,8 @@ The data directory:
     recording.json     how far the changes are saved
     unsaved.json       why the last ones are not, if that is so
     verified.json      the last verification of the backups
+    repairs.json       the pause and the recent attempts of automatic repairs
+    snapshots/         the last two from before a repair's compaction, without scheduled backups
     sockets/           the members' sockets, and a second management socket
     tls/               generated certificates
     n1/db, n1/log …    the files of each node
@@ -138,6 +140,8 @@ class ClusterConfig(ClusterLimits):
     """First client port of a consecutive block; 0 = etcd's own 2379, 22379, 32379, … where free."""
     restart_policy: RestartPolicy = "never"
     """The default is never, because a drill tool must not hide crashes."""
+    auto_repair: bool = False
+    """The supervisor does what `conclave repair` does, except after a command or a drill."""
     first_leader: str = "n1"
     """Campaigns at once at the first start, which saves an election timeout."""
     seed_path: str = ""
@@ -419,6 +423,14 @@ class ClusterPaths:
     @property
     def incidents(self) -> Path:
         return self.data / "incidents.jsonl"
+
+    @property
+    def repairs(self) -> Path:
+        return self.data / "repairs.json"
+
+    @property
+    def snapshots(self) -> Path:
+        return self.data / "snapshots"
 
     @property
     def dashboard(self) -> Path:

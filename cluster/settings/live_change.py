@@ -59,6 +59,7 @@ WAYS: Final[Mapping[str, Way | Refused]] = {
     "open_to_network": OF_ADDRESSES,
     "client_links": OF_ADDRESSES,
     "restart_policy": Way.AT_ONCE,
+    "auto_repair": Way.AT_ONCE,
     "backup_every_ms": Way.AT_ONCE,
     "backup_keep": Way.AT_ONCE,
     "backup_to": Way.AT_ONCE,

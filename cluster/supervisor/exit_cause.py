@@ -17,7 +17,7 @@ START: Final = "conclave start {node}"
 REPLACE: Final = "conclave replace {node}"
 UP: Final = "conclave up"
 LOGS: Final = "conclave logs {node}"
-AFTER_ETCD_CRASH: Final = f"{REPLACE}; for the reason: {LOGS}"
+AFTER_CRASH: Final = f"{START}; for the reason: {LOGS}"
 RESTART_CLUSTER: Final = "conclave down, then conclave up"
 """Needed after a limit or a seccomp filter was changed: nodes inherit both from the supervisor."""
 
@@ -31,6 +31,8 @@ class ExitCause(NamedTuple):
     """The next command while the other nodes run."""
     relaunch: str = LOGS
     """The next command if `conclave up` has failed because of it."""
+    recurs: bool = False
+    """The next start would end in the same way."""
 
 
 OUT_OF_MEMORY: Final = ExitCause(
@@ -39,7 +41,7 @@ OUT_OF_MEMORY: Final = ExitCause(
     f"free memory, then {UP}",
 )
 FAILPOINT: Final = ExitCause("a failpoint killed it", f"conclave heal {{node}}, then {START}")
-CRASHED: Final = ExitCause("a native extension crashed; see the log for the location", LOGS)
+CRASHED: Final = ExitCause("a native extension crashed; see the log for the location", AFTER_CRASH)
 BY_SIGNAL: Final[Mapping[int, ExitCause]] = {
     signal.SIGKILL: ExitCause("another program or user killed it", START, UP),
     signal.SIGBUS: ExitCause(
@@ -51,32 +53,37 @@ BY_SIGNAL: Final[Mapping[int, ExitCause]] = {
         "a file reached the file size limit of this shell or service",
         f"raise the limit (ulimit -f unlimited), then {RESTART_CLUSTER}",
         f"raise the limit (ulimit -f unlimited), then {UP}",
+        recurs=True,
     ),
     signal.SIGXCPU: ExitCause(
         "it exceeded the CPU time limit of this shell or service",
         f"raise the limit (ulimit -t unlimited), then {RESTART_CLUSTER}",
         f"raise the limit (ulimit -t unlimited), then {UP}",
+        recurs=True,
     ),
     signal.SIGSYS: ExitCause(
         "a seccomp filter of the container or service blocked one of its system calls",
         f"find the blocked call in dmesg and allow it, then {RESTART_CLUSTER}",
         f"find the blocked call in dmesg and allow it, then {UP}",
+        recurs=True,
     ),
     signal.SIGILL: ExitCause(
-        "a native extension was built for a different CPU; see the log for its name", LOGS
+        "a native extension was built for a different CPU; see the log for its name",
+        LOGS,
+        recurs=True,
     ),
     signal.SIGSEGV: CRASHED,
     signal.SIGABRT: ExitCause(
         "a native extension aborted, often because it ran out of memory or hit a limit (ulimit "
         "-a); see the log for the location",
-        LOGS,
+        AFTER_CRASH,
     ),
     signal.SIGFPE: CRASHED,
 }
 OTHER_SIGNAL: Final = ExitCause("another program or user sent it this signal", START, UP)
 BY_CLASS: Final[Mapping[ExitClass, ExitCause]] = {
     ExitClass.CLEAN: ExitCause("another program or user stopped it", START, UP),
-    ExitClass.CONFIG: ExitCause("", LOGS),
+    ExitClass.CONFIG: ExitCause("", LOGS, recurs=True),
     ExitClass.STORAGE: ExitCause(
         "",
         f"free space or repair the disk, then {START}",
@@ -85,7 +92,7 @@ BY_CLASS: Final[Mapping[ExitClass, ExitCause]] = {
     ExitClass.QUARANTINE: ExitCause("", REPLACE),
     ExitClass.INVARIANT: ExitCause("", f"{START}, and if it fails again, {REPLACE}"),
     ExitClass.HELD: ExitCause("", START),
-    ExitClass.CRASH: ExitCause("", LOGS),
+    ExitClass.CRASH: ExitCause("", AFTER_CRASH),
     ExitClass.UNKNOWN: ExitCause("", START),
 }
 NOTHING: Final = ExitCause("", "", "")
@@ -115,15 +122,16 @@ def cause_of(
     """
     if limit:
         advice = LIMITED.format(option=limit)
-        found = ExitCause("", advice + RESTART_CLUSTER, advice + UP)
+        found = ExitCause("", advice + RESTART_CLUSTER, advice + UP, recurs=True)
     elif status == -signal.SIGKILL and memory_ran_out:
         found = OUT_OF_MEMORY
     elif status == -signal.SIGKILL and failpoint:
         found = FAILPOINT
     elif installation and status > 0 and classify(status) is ExitClass.CRASH:
-        found = ExitCause(installation, HINT, UP)
+        found = ExitCause(installation, HINT, UP, recurs=True)
     elif status < 0:
         found = BY_SIGNAL.get(-status, OTHER_SIGNAL)
     else:
         found = BY_CLASS.get(classify(status), NOTHING)
-    return ExitCause(*(text.format(node=node) for text in found))
+    cause, hint, relaunch = (text.format(node=node) for text in found[:3])
+    return ExitCause(cause, hint, relaunch, found.recurs)

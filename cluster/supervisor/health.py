@@ -27,7 +27,7 @@ from conclave.cluster.model.document import (
     MemberHealth,
     ReasonCode,
 )
-from conclave.cluster.model.hints import FREE_SPACE_HINT, for_cluster, free_connections_hint
+from conclave.cluster.model.hints import for_cluster, free_connections_hint
 from conclave.cluster.model.state import State
 from conclave.cluster.supervisor.tolerance import Pair, failures_tolerated
 from conclave.wording import format_measured, listed
@@ -152,8 +152,9 @@ class ClusterFacts:
     """The result of comparing the members of a real etcd."""
     not_seen: Sequence[str] = ()
     """What the result assumes, besides links."""
-    free_space_hint: str = FREE_SPACE_HINT
     backups: BackupsDocument | None = None
+    unmanaged: Mapping[str, str] = field(default_factory=dict)
+    """By member, why conclave can neither start nor replace it."""
     runs_etcd: bool = False
     """Under a CORRUPT alarm, all members of a real etcd refuse writes."""
 
@@ -263,14 +264,15 @@ def _connection_reasons(cluster: ClusterFacts) -> Iterator[HealthReason]:
             yield {**_member_reason(member, "connection-limit", text), "hint": hint}
 
 
-def _alarms(cluster: ClusterFacts) -> list[str]:
+def alarms_of(cluster: ClusterFacts) -> list[str]:
+    """The names of the alarms that the running members report."""
     running = (member for member in cluster.members if member.process is State.RUNNING)
     return sorted({alarm for member in running for alarm in member.alarms})
 
 
 def _refusal(cluster: ClusterFacts) -> str:
     """Return `HealthDocument.refusal`; "" = there is no alarm."""
-    alarms = _alarms(cluster)
+    alarms = alarms_of(cluster)
     if alarms == ["CORRUPT"] and not cluster.runs_etcd:
         corrupt = [member.name for member in cluster.members if member.corrupt]
         return f"writes are refused by {listed(corrupt) if corrupt else 'one member'} (CORRUPT)"
@@ -402,11 +404,8 @@ def _cluster_reasons(
         yield _cluster_reason(
             "unseen", f"alarms are unknown because etcd refused the request: {refusal}"
         )
-    for alarm in _alarms(cluster):
-        reason = _cluster_reason("alarm", f"the {alarm} alarm is active")
-        if alarm == "NOSPACE":
-            reason["hint"] = for_cluster(cluster.name, cluster.free_space_hint)
-        yield reason
+    for alarm in alarms_of(cluster):
+        yield _cluster_reason("alarm", f"the {alarm} alarm is active")
 
 
 def _member_reason(member: MemberFacts, code: ReasonCode, text: str) -> HealthReason:

@@ -13,13 +13,19 @@ from bisect import bisect_right
 from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from itertools import combinations
 from math import inf
 from typing import Any, Protocol
 
+from conclave.cluster.diagnosis.steps.situation import Situation
 from conclave.cluster.host.event import EventLog
-from conclave.cluster.model.document import BackupsDocument, HealthDocument, HealthReason
+from conclave.cluster.model.document import (
+    BackupsDocument,
+    HealthDocument,
+    HealthReason,
+    HealthWarning,
+)
 from conclave.cluster.model.state import State
 from conclave.cluster.settings.config import ClusterConfig
 from conclave.cluster.supervisor.health import ClusterFacts, Limits, MemberFacts, judge, of_members
@@ -27,6 +33,7 @@ from conclave.cluster.supervisor.health_disks import EVERY_S, Disks
 from conclave.cluster.supervisor.health_warnings import Certificate, Database, Outlook, warnings_of
 from conclave.cluster.supervisor.heartbeats import Heartbeats, apply_limit, recent
 from conclave.cluster.supervisor.readiness import Readiness
+from conclave.cluster.supervisor.situation import add_hints, situation_of
 from conclave.cluster.supervisor.table import Node, Table
 from conclave.cluster.supervisor.tolerance import Pair
 from conclave.node.metrics.status_page import AlarmFlag, LinkFigures, NodeStatus, ReportedStatus
@@ -51,9 +58,12 @@ class Concerns:
     unfinished: Sequence[str] = ()
     access: Sequence[HealthReason] = ()
     backups: BackupsDocument | None = None
-    """These three are as in `ClusterFacts`."""
+    unmanaged: Mapping[str, str] = field(default_factory=dict)
+    """These four are as in `ClusterFacts`."""
     certificates: Sequence[Certificate] = ()
     """Those that expire soon."""
+    warnings: Sequence[HealthWarning] = ()
+    """Those about automatic repairs."""
 
 
 class RemoteView(Protocol):
@@ -118,7 +128,7 @@ class HealthMonitor:
         self._events = events
         self._appended = LogGrowth(self.limits.behind_ms / 20)
         self._committed = LogGrowth(self.limits.behind_ms / 20)
-        self._recording = False
+        self.is_recording = False
         self._recorded: object = None
         self._disks = Disks()
         self._differences: Sequence[HealthReason] = ()
@@ -139,18 +149,17 @@ class HealthMonitor:
 
     def record(self, wanted: bool) -> None:
         """Turn the health events on or off. They are off while the cluster starts or stops."""
-        self._recording = wanted
+        self.is_recording = wanted
         self.look()
 
     def look(self) -> HealthDocument:
         """Return the present health, and append an event if it has changed."""
-        concerns = self._concerns()
-        facts = self._facts(concerns)
-        health = judge(self._remote.complete(facts) if self._remote else facts, self.limits)
-        health["warnings"] = warnings_of(self._outlook(facts, concerns))
+        health, facts, outlook = self._judge()
+        if health["reasons"] or health["warnings"]:
+            add_hints(health, situation_of(health, facts, outlook, self._nodes))
         reasons = health["reasons"]
         essence = health["state"], health["may_fail"], [(r["member"], r["code"]) for r in reasons]
-        if self._recording and essence != self._recorded:
+        if self.is_recording and essence != self._recorded:
             self._recorded = essence
             only_backups = reasons and not of_members(health)
             marks: dict[str, Any] = {"only_backups": True} if only_backups else {}
@@ -161,6 +170,19 @@ class HealthMonitor:
                 **marks,
             )
         return health
+
+    def situation(self) -> Situation:
+        """The facts that decide the next steps."""
+        return situation_of(*self._judge(), self._nodes)
+
+    def _judge(self) -> tuple[HealthDocument, ClusterFacts, Outlook]:
+        concerns = self._concerns()
+        facts = self._facts(concerns)
+        outlook = self._outlook(facts, concerns)
+        facts = self._remote.complete(facts) if self._remote else facts
+        health = judge(facts, self.limits)
+        health["warnings"] = [*warnings_of(outlook), *concerns.warnings]
+        return health, facts, outlook
 
     @property
     def has_differences(self) -> bool:
@@ -254,7 +276,7 @@ class HealthMonitor:
         news = asyncio.Event()
         self._events.follow(lambda _: news.set())
         while True:
-            if self._recording:  # the stores exist
+            if self.is_recording:  # the stores exist
                 self._has_measured_disks(time.monotonic() - EVERY_S)
             limit_ms = self.limits.contact_ms
             ages_ms = [member["contact_age_ms"] for member in self.look()["members"]]
@@ -266,7 +288,6 @@ class HealthMonitor:
 
     def _outlook(self, facts: ClusterFacts, concerns: Concerns) -> Outlook:
         outlook = Outlook(
-            name=self._config.name,
             now_s=time.time(),
             disks=self._disks.latest(),
             databases=[self.database_of(node) for node in self._nodes.serving],
@@ -313,6 +334,7 @@ class HealthMonitor:
             differences=self._differences,
             not_seen=self._not_compared,
             backups=concerns.backups,
+            unmanaged=concerns.unmanaged,
             runs_etcd=self._config.engine == "etcd",
         )
 

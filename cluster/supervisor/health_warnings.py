@@ -5,6 +5,7 @@
     certificate-expiring   a certificate in use expires soon
     mixed-versions         the members run different versions of etcd
 
+`cluster.management.repair` has two more, about automatic repairs.
 A fact that was not seen causes no warning. A warning changes the state only in `strictly`.
 """
 
@@ -12,12 +13,12 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from math import ceil
 from shlex import quote
 from typing import Final, NamedTuple
 
 from conclave.cluster.diagnosis.finding import percent
 from conclave.cluster.diagnosis.space import HALF_FULL, NEARLY_FULL
+from conclave.cluster.diagnosis.steps.situation import Space
 from conclave.cluster.model.document import (
     HealthDocument,
     HealthReason,
@@ -25,7 +26,6 @@ from conclave.cluster.model.document import (
     WarningCode,
 )
 from conclave.cluster.model.expiry import Expiry
-from conclave.cluster.model.hints import DEFRAG, for_cluster
 from conclave.wording import format_size, listed
 
 LOW_FRACTION: Final = 0.1
@@ -82,7 +82,6 @@ class Certificate(NamedTuple):
 class Outlook:
     """The facts about one cluster that may lead to an outage."""
 
-    name: str
     now_s: float
     """Seconds since 1970."""
     disks: Sequence[Disk] = ()
@@ -128,37 +127,34 @@ def _of_disk(disk: Disk) -> Iterator[HealthWarning]:
         yield _warning("disk-low", member, text, f"free some inodes (df -i {path})")
 
 
-def _of_quota(outlook: Outlook) -> Iterator[HealthWarning]:
-    """One database that reaches its quota stops all puts, so only the fullest is named."""
-    near = [e for e in outlook.databases if 0 < NEARLY_FULL * e.quota_bytes <= e.total_bytes]
-    if not near:
-        return
-    member, total, in_use, quota = max(near, key=lambda e: e.total_bytes / e.quota_bytes)
+def _near_quota(outlook: Outlook) -> list[Database]:
+    """The fullest first. One database that reaches its quota stops all puts."""
+    near = (e for e in outlook.databases if 0 < NEARLY_FULL * e.quota_bytes <= e.total_bytes)
+    return sorted(near, key=lambda each: -each.total_bytes / each.quota_bytes)
+
+
+def nearly_full(outlook: Outlook) -> Space | None:
+    """The sizes show free pages, but not how much of the rest is history."""
+    if not (near := _near_quota(outlook)):
+        return None
+    member, total, in_use, quota = near[0]
     text = (
         f"the database of {member} has {format_size(total)}, {percent(total / quota)} of the quota"
     )
-    is_fragmented = all(0 < each.in_use_bytes < HALF_FULL * each.quota_bytes for each in near)
-    if is_fragmented:
+    if all(0 < each.in_use_bytes < HALF_FULL * each.quota_bytes for each in near):
         text += f"; {format_size(total - in_use)} of it are unused"
-    hint = _quota_hint(outlook, quota, is_fragmented=is_fragmented)
-    yield _warning("quota-near", member, text, for_cluster(outlook.name, hint))
+        return Space(finding=text, contents="fragmentation", quota_bytes=quota)
+    return Space(finding=text, quota_bytes=quota)
 
 
-def _quota_hint(outlook: Outlook, quota_bytes: int, *, is_fragmented: bool) -> str:
-    """The step that loses nothing comes first. The sizes do not show how much of them is history,
-    which a compaction would discard."""
-    if outlook.allows_maintenance:
-        defrag, compact = DEFRAG, f"conclave compact && {DEFRAG}  # compact discards old revisions"
-    else:
-        defrag = "defragment, as in 'Maintenance' in etcd's operations guide"
-        compact = f"compact and {defrag}"
-    if is_fragmented:
-        return defrag
-    if outlook.is_external:
-        return f"raise --quota-backend-bytes on each member, or {compact}"
-    mib = ceil(2 * quota_bytes / (1 << 20))
-    doubled = f"{mib}MiB" if mib % 1024 else f"{mib // 1024}GiB"
-    return f"conclave up --rolling --quota-backend-bytes {doubled}, or {compact}"
+def _of_quota(outlook: Outlook) -> Iterator[HealthWarning]:
+    """`situation.add_hints` adds its hint."""
+    if space := nearly_full(outlook):
+        yield {
+            "code": "quota-near",
+            "member": _near_quota(outlook)[0].member,
+            "text": space.finding,
+        }
 
 
 def _of_versions(versions: Mapping[str, str]) -> Iterator[HealthWarning]:

@@ -11,6 +11,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from math import inf
 
+from conclave.cluster.diagnosis.steps.choice import next_steps
+from conclave.cluster.diagnosis.steps.hints import Hints
 from conclave.cluster.host.installation import OWN
 from conclave.cluster.model.document import (
     LEADER_SCHEMA,
@@ -26,14 +28,13 @@ from conclave.cluster.model.document import (
     StatusDocument,
     TlsDocument,
 )
-from conclave.cluster.model.recovery import command_for
 from conclave.cluster.model.state import DOWN, State
 from conclave.cluster.process.restart_policy import ExitClass
 from conclave.cluster.process.usage import NOTHING, Usage
 from conclave.cluster.settings.config import ClusterConfig, ClusterPaths
 from conclave.cluster.settings.engine_defaults import chosen_limits
-from conclave.cluster.supervisor.exit_cause import AFTER_ETCD_CRASH
 from conclave.cluster.supervisor.health import disk_stalled_ms
+from conclave.cluster.supervisor.situation import step_of
 from conclave.cluster.supervisor.supervisor import Supervisor
 from conclave.cluster.supervisor.table import Node
 from conclave.node.metrics.status_page import PERIOD_NS, AlarmFlag, LinkFigures, ReportedStatus
@@ -233,32 +234,21 @@ def _node(
 
 
 def next_command(supervisor: Supervisor, node: Node) -> str:
-    """The next command for a node that has ended; "" = none is known."""
-    if _refuses_its_store(supervisor, node):
-        hint = (
-            node.exit_cause.hint if _quarantined(node) else AFTER_ETCD_CRASH.format(node=node.name)
-        )
-        return recovery_hint(supervisor) or hint
-    return (node.state is State.STARTING and recovery_hint(supervisor)) or node.exit_cause.hint
+    """The next command for a node that has ended, unless by a command; "" = none is known."""
+    if node.state not in (State.STARTING, State.EXITED, State.FAILED):
+        return ""
+    now = supervisor.health.situation()
+    step = step_of(node.name, next_steps(now))
+    if step is None or (step.action == "start" and step.is_intended and not step.advice):
+        return ""
+    return Hints(now, supervisor.config.name).of(step)
 
 
 def recovery_hint(supervisor: Supervisor) -> str:
     """The next command if too few voters can start to replace the others; else ""."""
-    nodes = supervisor.nodes
-    lost = sum(_refuses_its_store(supervisor, each) and not each.learner for each in nodes)
-    if nodes.voters - lost >= nodes.quorum_needed:
-        return ""
-    return command_for(supervisor.config.name, "recover")
-
-
-def _refuses_its_store(supervisor: Supervisor, node: Node) -> bool:
-    """A real etcd has no exit code for corrupt data, so each crash counts if the same flags have
-    worked for it or for another node."""
-    is_etcd = supervisor.config.engine == "etcd" and not node.outside
-    crashed = node.exit is not None and node.exit["reason"] == ExitClass.CRASH.value
-    return _quarantined(node) or (
-        is_etcd and crashed and any(each.published for each in supervisor.nodes)
-    )
+    now = supervisor.health.situation()
+    step = step_of(None, next_steps(now))
+    return Hints(now, supervisor.config.name).of(step) if step else ""
 
 
 def _quarantined(node: Node) -> bool:

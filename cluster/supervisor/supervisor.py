@@ -77,6 +77,8 @@ class Hooks:
     on_removed: Callable[[Node], object] = lambda _: None
     """Called when a node was removed from the cluster, by conclave or by etcdctl."""
     concerns: Callable[[], Concerns] = Concerns
+    store_fault: Callable[[Node], str] = lambda _: ""
+    """That of the engine."""
 
 
 class Supervisor(Processes[Node]):
@@ -274,6 +276,7 @@ class Supervisor(Processes[Node]):
         match change:
             case "starting":
                 node.kill_sent, node.exit_cause, node.refusal = False, NOTHING, ""
+                node.has_served, node.store_fault = False, ""
             case "stopping":
                 self.faults.resumed(node.name)
             case "signalled" if facts["signal"] == signal.SIGKILL.name:
@@ -298,6 +301,7 @@ class Supervisor(Processes[Node]):
         node = process
         match kind:
             case "serving":
+                node.has_served = True
                 self._ready(node, **report)
             case "leader.elected":
                 node.heard_ns = time.monotonic_ns()
@@ -345,6 +349,8 @@ class Supervisor(Processes[Node]):
                 installation=OWN.change(),
             )
             process.exit_message = process.exit_message or process.exit_cause.cause
+            if not process.has_served:  # a member that crashes at work may start again
+                process.store_fault = self._hooks.store_fault(process)
         return exit_document(status, process.expected_exit, process.exit_message)
 
     def _decide(self, process: Node, status: int, failures: int, *, killed: bool) -> Decision:

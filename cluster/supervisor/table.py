@@ -76,6 +76,12 @@ class Node(Process):
     """The version of etcd that it reports to clients; "" = unknown."""
     exit_cause: ExitCause = NOTHING
     """Likely cause and next command of the last unexpected exit."""
+    has_served: bool = False
+    """Whether its current or last process has served."""
+    store_fault: str = ""
+    """Why it cannot start with its store, if that was seen since it last ran."""
+    is_absent: bool = False
+    """A member of a connected cluster does not respond, and its machine has no process of it."""
 
     @property
     def pid(self) -> int | None:

@@ -144,6 +144,9 @@ class AsyncCluster:
     restore_keys = _async_method(Cluster.restore_keys)
     reconfigure = _async_method(Cluster.reconfigure)
     recover = _async_method(Cluster.recover)
+    repair = _async_method(Cluster.repair)
+    pause_repairs = _async_method(Cluster.pause_repairs)
+    resume_repairs = _async_method(Cluster.resume_repairs)
     reset = _async_method_without_result(Cluster.reset)
     down = _async_method(Cluster.down)
 

@@ -60,6 +60,7 @@ from conclave.cluster.model.moment import with_zone
 from conclave.cluster.model.params import parse_params
 from conclave.cluster.model.reconfigured import Reconfigured
 from conclave.cluster.model.recovery import Recovery
+from conclave.cluster.model.repair import AutoRepairDocument, RepairDocument
 from conclave.cluster.model.restored_keys import RestoredKeys
 from conclave.cluster.operations.entry import Operations
 from conclave.cluster.operations.params import RestoreKeys, RestoreSnapshot, key_params
@@ -659,6 +660,21 @@ class Cluster(Nodes):
         Returns the `plan` and the `result`. For a stopped cluster, see also `conclave.recover`.
         """
         return Operations(self.client, conclave_command()).recover(dry_run=dry_run)
+
+    def repair(self, *, dry_run: bool = False) -> RepairDocument:
+        """Start, replace or clean up what is broken, as `conclave repair --yes`.
+
+        Returns the steps that were `performed`, the `steps` that remain, and the `health`.
+        """
+        return self.client.repair(dry_run=dry_run)
+
+    def pause_repairs(self, *, for_: Duration | None = None) -> AutoRepairDocument:
+        """Pause `auto_repair` for a time, or until `resume_repairs`."""
+        return self.client.pause_repairs(for_ms=None if for_ is None else milliseconds(for_))
+
+    def resume_repairs(self) -> AutoRepairDocument:
+        """End that pause, and retry the steps that were given up."""
+        return self.client.resume_repairs()
 
     def reset(self) -> Self:
         """Remove all faults, start all nodes and delete all keys. Only the history remains."""

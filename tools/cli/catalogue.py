@@ -25,6 +25,7 @@ SECTIONS = {
         "dashboard": "Open a live cluster dashboard in your browser.",
     },
     "Nodes": {
+        "repair": "Restart, replace or clean up what is broken, one step at a time.",
         "start": "Start nodes that are down.",
         "stop": "Stop nodes gracefully.",
         "restart": "Restart nodes.",
@@ -75,6 +76,6 @@ SECTIONS = {
 MODULES = {
     name: "nodes"
     for name in (*SECTIONS["Nodes"], "kill", "pause", "resume")
-    if name not in ("transfer", "add")
+    if name not in ("repair", "transfer", "add")
 }
 """Commands that do not have a module of their own name."""

@@ -28,7 +28,6 @@ from conclave.cluster.engine.external.verdict import (
 from conclave.cluster.model.document import HealthReason
 from conclave.cluster.model.errors import NoSuchNode
 from conclave.cluster.model.external import replaced_hint
-from conclave.cluster.model.hints import free_space_hint
 from conclave.cluster.observe.agreement import Difference
 from conclave.cluster.observe.observation import Alarm
 from conclave.cluster.supervisor.health import ClusterFacts, MemberFacts
@@ -118,7 +117,6 @@ class View:
                 ),
                 *facts.not_seen,
             ],
-            free_space_hint=free_space_hint(self.monitor.cluster.allows_maintenance),
         )
 
     def outlook(self, outlook: Outlook) -> Outlook:

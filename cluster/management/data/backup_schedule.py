@@ -189,6 +189,23 @@ class BackupSchedule:
             self._note(f"{text}: {found['error'] or 'the last changes were not saved in time'}")
         return False
 
+    async def take_now(self) -> str:
+        """Take a backup ahead of the schedule, and return its path.
+
+        Raises:
+            ClusterError: it has failed, or no majority has confirmed its data.
+        """
+        self._follow_settings()
+        if self._attempt is not None and not self._attempt.done():  # it may lack the last writes
+            await asyncio.wait([self._attempt])
+        self._may_repeat = False
+        self._attempt = asyncio.create_task(self._take())
+        await asyncio.wait([attempt := self._attempt])
+        if attempt.cancelled() or attempt.exception() or self._error or self._newest is None:
+            reason = self._error or "it was interrupted"
+            raise ClusterError(f"cannot take a backup: {reason}", hint=self._hint)
+        return self._newest["path"]
+
     def _can_save(self) -> bool:
         """Whether it is worth waiting for the recorder, and for the snapshot that it needs."""
         supervisor, report = self._supervisor, self._changes.report

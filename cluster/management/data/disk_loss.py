@@ -52,6 +52,7 @@ class DiskLoss:
             text = f"cannot move the data of {node} to {self._place}: {error.strerror}"
             raise ClusterError(text, hint=self._command("doctor")) from error
         self._lost.append(node)
+        self._supervisor.nodes[node].store_fault = "a command has set it aside"
         self._supervisor.events.append("node.disk_lost", node, set_aside=str(self._place))
         return True
 

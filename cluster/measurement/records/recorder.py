@@ -6,6 +6,7 @@ import time
 from dataclasses import dataclass
 from typing import Final
 
+from conclave.cluster.diagnosis.advice import advised
 from conclave.cluster.diagnosis.hindsight import (
     SETTLE_S,
     Hindsight,
@@ -93,7 +94,7 @@ class Recorder:
             return []
         if self._present is None:
             self._present = decided(diagnose(self._recent(PRESENT_S)).causes)
-        return _still_valid(self._present, health)
+        return self._advised(self._present, health)
 
     def explain(self, health: HealthDocument) -> list[Cause]:
         """As `causes`, for a health that is not healthy. Its cause may have just begun."""
@@ -101,9 +102,14 @@ class Recorder:
             return []
         if self._sampler.interrupted:
             self._sample(health)
-        return self.causes(health) or _still_valid(
+        return self.causes(health) or self._advised(
             decided(causes_or_stalls(self._recent(PRESENT_S))), health
         )
+
+    def _advised(self, causes: list[Cause], health: HealthDocument) -> list[Cause]:
+        if not (valid := _still_valid(causes, health)):
+            return []
+        return advised(valid, self._supervisor.health.situation(), self._supervisor.config.name)
 
     def _sample(self, health: HealthDocument, late_s: float | None = None) -> None:
         self._sampler.take(health, late_s)

@@ -14,9 +14,12 @@ from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session, pass_session
 from conclave.tools.settings.cluster_options.backups import backup_options
 from conclave.tools.settings.cluster_options.metrics import metrics_option
+from conclave.tools.settings.cluster_options.repair import repair_option
 
 
-@click.command("connect", cls=Command, params=[*backup_options(), metrics_option()])
+@click.command(
+    "connect", cls=Command, params=[*backup_options(), metrics_option(), repair_option()]
+)
 @click.argument("name", shell_complete=complete_cluster)
 @external_options
 @click.option("--target", type=FILE, help="Target file, instead of --endpoints.")

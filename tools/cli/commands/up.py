@@ -16,7 +16,7 @@ from conclave.cluster.directories.missing import location_warnings
 from conclave.cluster.host import exit_message, systemd
 from conclave.cluster.model.backup import BackupState
 from conclave.cluster.model.document import StatusDocument
-from conclave.cluster.model.hints import FREE_SPACE_HINT, NOSPACE, for_cluster
+from conclave.cluster.model.hints import NOSPACE, for_cluster
 from conclave.cluster.model.recovery import command_for
 from conclave.cluster.settings.config import OF_BACKUPS, ClusterConfig, paths_of
 from conclave.progress import also_listening
@@ -37,6 +37,7 @@ from conclave.tools.settings.cluster_options.config import (
     up_options,
 )
 from conclave.tools.terminal.view.backup_view import state_text
+from conclave.tools.terminal.view.health_view import alarm_hint
 
 ROLLING = click.Option(
     ["--rolling"],
@@ -155,17 +156,16 @@ def reconnect(ctx: click.Context, name: str, notify_socket: str, *, attached: bo
             code=Exit.CONFLICT,
             hint=f"conclave connect {name} --metrics-listen {quote(ctx.params['metrics_listen'])}",
         )
-    if typed - {"attach", "timeout"}:
+    if typed - {"attach", "timeout", "auto_repair"}:
         raise Failure(
             f"{name!r} is the name of an external etcd, and these options are for a local cluster",
             code=Exit.CONFLICT,
             hint=f"use another name, or conclave connect {name}",
         )
     session, connection = ctx.ensure_object(Session), Connection(name, accepts_other=False)
-    if not connection.was_running:
-        connection.open(
-            dict.fromkeys((*EXTERNAL, "target", "allow_maintenance")), attached=attached
-        )
+    if not connection.was_running or "auto_repair" in typed:
+        options = dict.fromkeys((*EXTERNAL, "target", "allow_maintenance"))
+        connection.open({**options, "auto_repair": ctx.params["auto_repair"]}, attached=attached)
     status = connection.client.status()
 
     def announce() -> None:
@@ -184,7 +184,7 @@ def reconnect(ctx: click.Context, name: str, notify_socket: str, *, attached: bo
 def alarm_warnings(status: StatusDocument) -> list[str]:
     """Warnings about alarms, under which clients fail although the cluster is ready."""
     if any("nospace" in node["faults"] for node in status["nodes"] if node["state"] == "running"):
-        return [f"{NOSPACE}; try: {for_cluster(status['cluster'], FREE_SPACE_HINT)}"]
+        return [f"{NOSPACE}; try: {alarm_hint(status['health'])}"]
     hint = for_cluster(status["cluster"], "conclave status")
     return [
         f"{reason['text']}; try: {hint}"

@@ -98,6 +98,7 @@ class Connection:
                 "maintenance is no longer allowed, because --endpoints and --target replace all "
                 f"settings; to allow it: conclave connect {self._name} --allow-maintenance"
             )
+        settings = dataclasses.replace(settings, auto_repair=self._repairs(options, cluster))
         config = cluster.within(settings)
         if self.was_running:
             has_password = self._login is None or self._login[1] == secrets.password
@@ -111,6 +112,18 @@ class Connection:
                 list(launch(config, owner=owner, conclave=conclave_command()))
         if config.backup_every_ms:
             self._check_backup_rights()
+
+    def _repairs(self, options: Options, cluster: ExternalCluster) -> bool:
+        """The setting `auto_repair`. It ends with the permission for maintenance."""
+        wanted, was_on = options.get("auto_repair"), bool(self._config and self._config.auto_repair)
+        if wanted and not cluster.allows_maintenance:
+            raise click.UsageError("--auto-repair requires --allow-maintenance")
+        if wanted is None and was_on and not cluster.allows_maintenance:
+            self.warnings.append("--auto-repair is turned off, because it requires maintenance")
+        is_on = cluster.allows_maintenance and (was_on if wanted is None else wanted)
+        if is_on and not cluster.target_file:
+            self.warnings.append("--auto-repair needs --target to start or replace a member")
+        return is_on
 
     def _hand_over(self, config: ClusterConfig, secrets: Secrets) -> bool:
         """End the running supervisor, and return whether it has started its successor."""

@@ -33,6 +33,7 @@ from conclave.tools.settings.cluster_options.limits import (
     limit_options,
 )
 from conclave.tools.settings.cluster_options.metrics import metrics_option
+from conclave.tools.settings.cluster_options.repair import repair_option
 from conclave.tools.settings.cluster_options.tls import chosen_tls, tls_options
 
 DEFAULT_ENGINE = "conclave"
@@ -43,6 +44,7 @@ OPTION_SECTIONS = {
     "Engine": ("engine", "etcd", "client-links", "transport", "metrics"),
     "Elections and restarts": (
         *("leader", "leader-loss", "heartbeat-interval", "election-timeout", "restart-policy"),
+        "auto-repair",
     ),
     "Network access": ("share", "listen", "advertise", "open-to-network", "cors"),
     "TLS and authentication": (
@@ -145,6 +147,7 @@ def up_options() -> list[click.Parameter]:
             type=click.Choice(get_args(RestartPolicy)),
             help="When to restart nodes that exit.",
         ),
+        repair_option(),
         click.Option(
             ["--leader", "first_leader"],
             metavar="NODE",
@@ -247,6 +250,7 @@ def cluster_config(
         "share": options["share"],
         "open_to_network": options["open_to_network"],
         "restart_policy": options["restart_policy"],
+        "auto_repair": options["auto_repair"],
         "first_leader": options["first_leader"],
         "transport": options["transport"],
         "seed_path": options["seed_path"],

@@ -6,6 +6,7 @@ from collections.abc import Mapping, Sequence
 from itertools import groupby
 from typing import TYPE_CHECKING
 
+from conclave.cluster.model.recovery import command_for
 from conclave.tools.terminal.view.colour import PLAIN, Paint
 from conclave.tools.terminal.view.table import printable
 from conclave.wording import noun_for
@@ -32,6 +33,12 @@ def health_lines(
         lines += [paint(_warning_line(each), "yellow") for each in group]
         lines += [f"  try: {printable(hint)}"] if hint else []
     return lines
+
+
+def alarm_hint(health: HealthDocument) -> str:
+    """The next step for an alarm."""
+    hints = (each.get("hint") for each in health["reasons"] if each["code"] == "alarm")
+    return next(filter(None, hints), command_for(health["cluster"], "health"))
 
 
 def warning_lines(health: HealthDocument) -> list[str]:

@@ -10,11 +10,12 @@ import re
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, TypeAlias
 
-from conclave.cluster.model.hints import FREE_SPACE_HINT, for_cluster, free_space_hint
+from conclave.cluster.model.hints import for_cluster
 from conclave.tools.terminal.view.colour import PLAIN, Paint
 from conclave.tools.terminal.view.fault_view import faults_by_node
 from conclave.tools.terminal.view.health_view import (
     HEALTH_COLOURS,
+    alarm_hint,
     painted_verdict,
     quorum_text,
     reason_lines,
@@ -75,7 +76,7 @@ def status_lines(
         *lost_installation(document),
         *unexpected_ends(nodes),
         *(() if connection else corrupt_states(document)),
-        *full_store(nodes, free_space_hint(connection is None or connection["maintenance"])),
+        *full_store(nodes, alarm_hint(document["health"])),
     ]
     name = printable(document["cluster"])
     lines = [
@@ -225,7 +226,7 @@ def corrupt_states(document: StatusDocument) -> list[str]:
     ]
 
 
-def full_store(nodes: Sequence[NodeDocument], hint: str = FREE_SPACE_HINT) -> list[str]:
+def full_store(nodes: Sequence[NodeDocument], hint: str) -> list[str]:
     """The message that the store is full, with the next step."""
     if not any("nospace" in node["faults"] for node in nodes):
         return []

@@ -1,0 +1,191 @@
+"""Chooses the next steps of a cluster. All hints about these problems come from here.
+
+    a member has exited                      start
+    its store is lost, corrupt or different  replace, if the others are a quorum and agree
+    a CORRUPT alarm has outlived its member  disarm
+    the database is full, or nearly          compact, defrag or disarm: the least that is enough
+    the leader is slow                       transfer
+
+A step that would risk the quorum or a write, or that the evidence does not decide, has an
+*obstacle*. It is named, but conclave does not perform it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
+from typing import Final
+
+from conclave.cluster.diagnosis.steps.situation import Member, Situation, Space
+from conclave.cluster.model.repair import Action
+from conclave.wording import listed
+
+OF_SPACE: Final[frozenset[Action]] = frozenset({"compact", "defrag", "disarm", "enlarge"})
+OBSERVED: Final = "the cluster is connected only for observation"
+NOT_SERVING: Final = "the cluster does not serve"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Step:
+    """The fields without a description are those of `NextStep`."""
+
+    action: Action
+    node: str | None = None
+    finding: str
+    loses: str = ""
+    obstacle: str = ""
+    is_intended: bool = False
+    """A command has caused the problem, so `--auto-repair` leaves it alone."""
+    successor: str | None = None
+    """The new leader of a transfer."""
+    advice: str = ""
+    """The hint, if it is more than the action's own commands."""
+
+    @property
+    def id(self) -> str:
+        return f"{self.action} {self.node}" if self.node else self.action
+
+
+def next_steps(now: Situation) -> list[Step]:
+    """The most urgent first. After any of them, the others may have changed."""
+    steps = [*_starts(now), *_replacements(now), *_alarm(now), *_space(now), *_transfer(now)]
+    if sum(each.condition != "lost" for each in now.voters) < now.quorum <= len(now.voters):
+        steps = [_recovery(now)]
+    elif now.dispute:
+        steps.append(_arbitration(now))
+    return [_permitted(step, now) for step in steps]
+
+
+def _permitted(step: Step, now: Situation) -> Step:
+    """A start only helps an unfinished operation. Any other step waits for its end."""
+    general = OBSERVED * (not now.allows_maintenance) or now.unfinished * (step.action != "start")
+    return replace(step, obstacle=step.obstacle or general)
+
+
+def _starts(now: Situation) -> Iterator[Step]:
+    for member in now.members:
+        if member.condition in ("down", "unseen"):
+            unseen = "it is not known whether its process runs" * (member.condition == "unseen")
+            yield Step(
+                action="start",
+                node=member.name,
+                finding=member.finding,
+                obstacle=member.unmanaged or member.obstacle or unseen,
+                is_intended=member.is_intended,
+                advice=member.advice,
+            )
+
+
+def _replacements(now: Situation) -> Iterator[Step]:
+    for member in now.members:
+        if member.condition not in ("lost", "corrupt", "foreign"):
+            continue
+        if now.dispute and member.condition == "corrupt":
+            continue
+        # Clients may have written to a member of another cluster, and got an acknowledgement.
+        is_foreign = member.condition == "foreign"
+        yield Step(
+            action="replace",
+            node=member.name,
+            finding=member.finding,
+            loses=f"the writes that only {member.name} has accepted" * is_foreign,
+            obstacle=member.unmanaged or _against_replacement(member, now),
+            is_intended=member.is_intended,
+        )
+
+
+def _against_replacement(member: Member, now: Situation) -> str:
+    serving = {each.name for each in now.voters if each.serves}
+    if not now.serves or len(serving) < now.quorum:
+        return "the other members are not a quorum"
+    if now.dispute or (now.verified is not None and len(serving & now.verified) < now.quorum):
+        return "the other members are not confirmed to agree"
+    absent = [
+        each.name
+        for each in now.voters
+        if each is not member and not each.serves
+        if each.condition != "corrupt" and not (each.condition == member.condition == "lost")
+    ]
+    # etcd would remove the member, and then refuse the new one. Source: etcdserver/server.go,
+    # mayAddMember. `replace` removes all lost members before it adds one.
+    if now.runs_etcd and absent:
+        return f"etcd adds no member without {listed(absent)}"
+    return ""
+
+
+def _alarm(now: Situation) -> Iterator[Step]:
+    """A real etcd keeps the alarm after its member was replaced."""
+    is_well = not now.dispute and all(each.serves for each in now.members)
+    if now.has_corrupt_alarm and now.runs_etcd and is_well:
+        agree = {each.name for each in now.members} <= (now.verified or set())
+        yield Step(
+            action="disarm",
+            finding="the CORRUPT alarm is active, but names no present member",
+            obstacle="" if agree else "the members are not confirmed to agree",
+        )
+
+
+def _space(now: Situation) -> Iterator[Step]:
+    if (space := now.space) is None or now.has_corrupt_alarm:
+        return
+    if space.contents == "keys":
+        yield Step(
+            action="enlarge",
+            finding=space.finding,
+            obstacle="the present keys fill the quota, and conclave deletes none",
+        )
+    elif space.contents == "alarm":
+        yield Step(action="disarm", finding=space.finding, obstacle=NOT_SERVING * (not now.serves))
+    else:
+        compacts = space.contents != "fragmentation"
+        yield Step(
+            action="compact" if compacts else "defrag",
+            finding=space.finding,
+            loses="the old revisions of all keys, so watchers that lag must list again" * compacts,
+            obstacle=_against_defrag(space, now),
+        )
+
+
+def _against_defrag(space: Space, now: Situation) -> str:
+    """A real etcd applies no write during its defragmentation, and the others must be a quorum."""
+    if not now.serves:
+        return NOT_SERVING
+    absent = [each.name for each in now.voters if not each.serves]
+    if absent and len(now.voters) - len(absent) <= now.quorum:
+        return f"a defragmentation would risk the quorum without {listed(absent)}"
+    return "it is not known how much of the database is history" * (space.contents == "unknown")
+
+
+def _transfer(now: Situation) -> Iterator[Step]:
+    if (leader := now.slow_leader) is None or len(now.voters) == 1:
+        return
+    is_able = any(e.name == leader.successor and e.condition == "healthy" for e in now.voters)
+    yield Step(
+        action="transfer",
+        node=leader.name,
+        finding=leader.finding,
+        obstacle="" if is_able else "no healthy follower is seen to do better",
+        successor=leader.successor if is_able else None,
+    )
+
+
+def _recovery(now: Situation) -> Step:
+    lost = [each for each in now.voters if each.condition == "lost"]
+    names = listed([each.name for each in lost])
+    return Step(
+        action="recover",
+        finding="the quorum is lost: " + "; ".join(each.finding for each in lost),
+        loses=f"the writes that reached only {names}",
+        obstacle="only a person may give up writes",
+        is_intended=any(each.is_intended for each in lost),
+    )
+
+
+def _arbitration(now: Situation) -> Step:
+    return Step(
+        action="examine",
+        finding=now.dispute,
+        loses="the writes since that backup",
+        obstacle="no majority shows which data is right",
+        advice="start the missing members, or restore a backup from before the difference",
+    )

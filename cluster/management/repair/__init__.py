@@ -1,0 +1,7 @@
+"""Repairs a cluster by the steps that its hints name: look, perform one step, and look again.
+
+survey       takes a look, and returns the next steps (`cluster.diagnosis.steps`)
+performer    performs a step with the usual commands, and records it as events
+commands     the command `repair`
+unattended   the same loop for `--auto-repair`, with the waits and limits of `ledger`
+"""

@@ -1,0 +1,135 @@
+"""Describes the nodes and the health as a `Situation`, and adds the hints of its steps. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import replace
+from typing import Final
+
+from conclave.cluster.diagnosis.steps.choice import OF_SPACE, Step, next_steps
+from conclave.cluster.diagnosis.steps.hints import Hints
+from conclave.cluster.diagnosis.steps.situation import Condition, Member, Situation, Space
+from conclave.cluster.model.document import HealthDocument, HealthReason, MemberHealth, exit_reason
+from conclave.cluster.model.hints import NOSPACE
+from conclave.cluster.model.state import State
+from conclave.cluster.process.restart_policy import ExitClass
+from conclave.cluster.supervisor.exit_cause import FAILPOINT
+from conclave.cluster.supervisor.health import ClusterFacts, alarms_of
+from conclave.cluster.supervisor.health_warnings import Outlook, nearly_full
+from conclave.cluster.supervisor.table import Node, Table
+
+FAILED_STARTS: Final = 2
+"""After so many, the store is a suspect, although no message blames it."""
+OF_DATA: Final[Mapping[str, Condition]] = {
+    "foreign": "foreign",
+    "differs": "corrupt",
+    "corrupt": "corrupt",
+}
+"""The reasons about a running member's data."""
+COMING: Final = frozenset({State.STARTING, State.STOPPING, State.BACKOFF})
+
+
+def situation_of(
+    health: HealthDocument, facts: ClusterFacts, outlook: Outlook, nodes: Table
+) -> Situation:
+    members = [
+        _member(each, [r for r in health["reasons"] if r["member"] == each["name"]], nodes, facts)
+        for each in health["members"]
+    ]
+    alarms = alarms_of(facts)
+    general = [each for each in health["reasons"] if each["member"] is None]
+    dispute = next((each["text"] for each in general if each["code"] == "differs"), "")
+    running = [each for each in facts.members if each.process is State.RUNNING]
+    if not facts.runs_etcd and len(running) > 1 and all(each.corrupt for each in running):
+        dispute = "the members differ, and no majority shows which is right"  # see ADR 9
+    full = Space(finding=NOSPACE, has_alarm=True) if "NOSPACE" in alarms else None
+    return Situation(
+        members=members,
+        leader=facts.leader,
+        serves=health["state"] != "unavailable",
+        dispute=dispute,
+        has_corrupt_alarm="CORRUPT" in alarms,
+        unfinished=next(iter(facts.unfinished), ""),
+        space=full or nearly_full(outlook),
+        runs_etcd=facts.runs_etcd,
+        is_external=outlook.is_external,
+        allows_maintenance=outlook.allows_maintenance,
+    )
+
+
+def _member(
+    health: MemberHealth, reasons: list[HealthReason], nodes: Table, facts: ClusterFacts
+) -> Member:
+    name, node = health["name"], nodes.get(health["name"])
+    member = Member(
+        name=name,
+        voter=health["voter"],
+        finding="; ".join(each["text"] for each in reasons),
+        unmanaged=facts.unmanaged.get(name, "") if node else "conclave has not started it",
+    )
+    codes = {each["code"] for each in reasons}
+    if node is not None and (node.state in COMING or node.timers or node.leaving):
+        return replace(member, condition="away" if node.state is State.PAUSED else "starting")
+    if node is not None and (not node.live or node.is_absent) and "foreign" not in codes:
+        return _exited(member, node, nodes, runs_etcd=facts.runs_etcd)
+    if condition := next((each for code, each in OF_DATA.items() if code in codes), None):
+        return replace(member, condition=condition)
+    if node is not None and node.state is State.UNKNOWN:
+        return replace(member, condition="unseen")
+    by_health: Mapping[str, Condition] = {"healthy": "healthy", "degraded": "slow"}
+    return replace(member, condition=by_health.get(health["state"], "away"))
+
+
+def _exited(member: Member, node: Node, nodes: Table, *, runs_etcd: bool) -> Member:
+    ended, cause = node.exit, node.exit_cause
+    is_intended = node.state is State.STOPPED or cause.cause == FAILPOINT.cause
+    member = replace(member, is_intended=is_intended or bool(ended and ended["expected"]))
+    reason = ended["reason"] if ended else ""
+    if ended is not None:
+        why = f"it was {reason} by a command" if ended["expected"] else exit_reason(ended)
+        member = replace(member, finding=f"{node.name} is down: {why}")
+    if node.store_fault:
+        finding = f"{node.name} cannot use its store: {node.store_fault}"
+        return replace(member, condition="lost", finding=finding)
+    keeps_failing = node.failures >= FAILED_STARTS
+    if reason == ExitClass.QUARANTINE.value:
+        return replace(member, condition="lost")
+    if reason == ExitClass.INVARIANT.value and keeps_failing:
+        return replace(member, condition="lost")
+    advice = cause.hint
+    if runs_etcd and reason == ExitClass.CRASH.value and keeps_failing:
+        way_out = "recover" if nodes.lacks_quorum else f"replace {node.name}"
+        advice += f"; if its store is damaged: conclave {way_out}"
+    obstacle = "a start would fail in the same way" * cause.recurs
+    return replace(member, condition="down", advice=advice, obstacle=obstacle)
+
+
+def add_hints(health: HealthDocument, now: Situation) -> None:
+    """Give each reason and warning the hint of its step, unless a command has caused it."""
+    steps, hints = next_steps(now), Hints(now, health["cluster"])
+    intended = {each.name for each in now.members if each.is_intended and each.condition == "down"}
+    for reason in health["reasons"]:
+        if reason["member"] not in intended and (step := _step_for(reason, steps)):
+            reason["hint"] = hints.of(step)
+    for warning in health.get("warnings", ()):
+        if warning["code"] == "quota-near" and (step := _first(steps, OF_SPACE)):
+            warning["hint"] = hints.of(step)
+
+
+def _step_for(reason: HealthReason, steps: list[Step]) -> Step | None:
+    code, name = reason["code"], reason["member"]
+    if code == "alarm":
+        return _first(steps, OF_SPACE)
+    if code == "down" or code in OF_DATA:
+        return step_of(name, steps) or _first(steps, ["examine"])
+    return None
+
+
+def step_of(name: str | None, steps: list[Step]) -> Step | None:
+    """The step for a member that has exited or has wrong data."""
+    own = [each for each in steps if each.node == name]
+    return _first(steps, ["recover"]) or _first(own, ["start", "replace"])
+
+
+def _first(steps: list[Step], actions: Iterable[str]) -> Step | None:
+    return next((each for each in steps if each.action in actions), None)
