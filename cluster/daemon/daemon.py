@@ -60,6 +60,8 @@ from conclave.cluster.management.members.commands import MemberCommands
 from conclave.cluster.management.members.controller import Controller
 from conclave.cluster.management.members.reconfiguration import Reconfiguration
 from conclave.cluster.management.members.requests import Requests
+from conclave.cluster.management.members.retirement import Retirement
+from conclave.cluster.management.members.steps import NodeSteps
 from conclave.cluster.management.members.transfers import Transfers
 from conclave.cluster.management.process_commands import ProcessCommands
 from conclave.cluster.management.program import NODE, Program
@@ -81,6 +83,7 @@ from conclave.cluster.model.errors import (
     Stopping,
     WaitTimeout,
 )
+from conclave.cluster.model.external import Kind
 from conclave.cluster.model.names import node_number
 from conclave.cluster.model.params import Params
 from conclave.cluster.model.state import LIVE
@@ -129,6 +132,7 @@ from conclave.transport.shared_memory.document import DocumentWriter
 
 if TYPE_CHECKING:
     from conclave.cluster.daemon.successor import Successor
+    from conclave.cluster.management.machines.operations import ConnectedOperations
     from conclave.cluster.measurement.access import Access
     from conclave.cluster.settings.connection_check import ConnectionCheck
     from conclave.node.client.etcd_client import EtcdClient
@@ -189,7 +193,7 @@ class Daemon:
             service_pid=lambda name: self._services.process_of(name),
             await_stores=lambda: self._seeding.complete(),
             on_spawned=lambda node: engine.on_spawned(node, self._registry.page_path(node.name)),
-            on_removed=lambda node: controller.retirement.retire(node),
+            on_removed=lambda node: retirement.retire(node),
             concerns=self._concerns,
         )
         self.supervisor = Supervisor(config, self._registry.rows(), self.events, hooks, engine.view)
@@ -229,7 +233,13 @@ class Daemon:
         )
         turns = Turns()
         self._requests = requests = Requests(self.supervisor, self._load_members)
-        controller = Controller(self.supervisor, self._registry, paths, requests)
+        retirement = Retirement(self.supervisor, self._registry)
+        transfers = Transfers(self._commands, requests.move_leader, self._note_transfer)
+        connected = self._connected_operations(transfers, turns)
+        steps = NodeSteps(self.supervisor, self._registry, retirement, requests)
+        controller = Controller(
+            self.supervisor, connected.member_steps if connected else steps, paths, requests
+        )
         self._member_commands = MemberCommands(
             self._commands, self._registry, requests, controller, turns, self._comparer
         )
@@ -248,7 +258,13 @@ class Daemon:
             self.supervisor, paths, lambda: self._registry.identity.cluster_id
         )
         self._keys = KeyCommands(self._commands, worker, self._revisions, backups)
-        self._register_maintenance(processes)
+        if connected:
+            connected.register_plan(self._member_commands)
+        else:
+            defrag = partial(self._member_commands.defrag, transfers)
+            self._commands.register(
+                restart=processes.restart, defrag=defrag, transfer=transfers.transfer
+            )
         self._seeding = Seeding(config, replacement, worker, self.events)
         reconfiguration = Reconfiguration(self._commands, self._registry, paths, requests, turns)
         self._reconciliation = Reconciliation(turns, [replacement, controller, reconfiguration])
@@ -271,20 +287,16 @@ class Daemon:
         """The supervisor that `conclave connect` has asked for."""
         self._is_owned = False
 
-    def _register_maintenance(self, processes: ProcessCommands) -> None:
-        """`restart`, `defrag` and `transfer` have stricter handlers on a connected cluster."""
-        commands, engine, tracker = self._commands, self._engine, self._tracker
-        transfers = Transfers(commands, self._requests.move_leader, self._note_transfer)
-        if tracker is None:
-            defrag = partial(self._member_commands.defrag, transfers)
-            commands.register(restart=processes.restart, defrag=defrag, transfer=transfers.transfer)
-            return
-        from conclave.cluster.engine.external.engine import ConnectedEngine  # few clusters need it
-        from conclave.cluster.management.members.maintenance import ConnectedMaintenance
+    def _connected_operations(
+        self, transfers: Transfers, turns: Turns
+    ) -> ConnectedOperations | None:
+        """The commands and steps that differ on a connected cluster; None = this is another one."""
+        if self._tracker is None:
+            return None
+        from conclave.cluster.management.machines import operations  # few clusters need it
 
-        assert isinstance(engine, ConnectedEngine)
-        ConnectedMaintenance(
-            commands, engine, tracker, self._requests, transfers, self._forker.fork
+        return operations.ConnectedOperations(
+            self._commands, self._tracker, self._requests, transfers, self._forker.fork, turns
         )
 
     def _note_transfer(self) -> None:
@@ -367,9 +379,10 @@ class Daemon:
             self.supervisor.health.record(not self.supervisor.closing)
             progress.report("ready", (time.monotonic() - launched_at) * 1e3, status=self.status())
             progress.close()
-            return
-        await self._start(progress, launched_at)
-        await self._reconciliation.keep_trying()
+        else:
+            await self._start(progress, launched_at)
+        if self._engine.kind is not Kind.OBSERVED:
+            await self._reconciliation.keep_trying()
 
     async def _start(self, progress: ProgressPipe, launched_at: float) -> None:
         startup = Startup(

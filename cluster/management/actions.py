@@ -80,8 +80,9 @@ class Actions:
             )
         else:
             found.pop("transfer", None)
-        if "connection" in status:  # only a rolling restart, which needs more than a click
+        if "connection" in status:  # these need a plan or `--rolling`, so more than a click
             found.pop("restart", None)
+            found.pop("start", None)
         for name, example in SLOW.items():
             if not refusal(partial(self._faults.check_slow, example, process)):
                 found[name] = True

@@ -207,7 +207,7 @@ class Members:
         try:
             with self._client(endpoints, timeout_s) as client:
                 try:
-                    return client.member_add([peer_url], learner=True)
+                    return client.member_add(peer_url.split(","), learner=True)
                 except CallFailed as error:
                     others = client.members() if error.text.endswith(TAKEN) else []
                     if earlier := _unstarted(others, peer_url):
@@ -260,7 +260,8 @@ class Members:
 
 
 def _unstarted(members: Sequence[rpc.Member], peer_url: str) -> int:
-    return next((each.ID for each in members if peer_url in each.peerURLs and not each.name), 0)
+    first = peer_url.partition(",")[0]
+    return next((each.ID for each in members if first in each.peerURLs and not each.name), 0)
 
 
 def _needs_user(error: ClientError) -> bool:

@@ -14,6 +14,7 @@ from typing import NamedTuple
 from conclave.cluster.management import params
 from conclave.cluster.model import backup, diagnosis, document, recovery
 from conclave.cluster.model.external import PROCEDURES, Kind
+from conclave.cluster.model.machine_plan import MachinePlan
 from conclave.cluster.model.params import Params
 from conclave.cluster.model.reconfigured import Reconfigured
 from conclave.cluster.model.restored_keys import RestoredKeys, RevisionAt
@@ -35,6 +36,7 @@ class Method(NamedTuple):
 LOCAL = Kind.LOCAL
 DRILLS = LOCAL | Kind.TARGET
 MAINTENANCE = DRILLS | Kind.MAINTAINED
+REPAIRS = LOCAL | Kind.MAINTAINED
 ALL = MAINTENANCE | Kind.OBSERVED
 AFFECTED, CHANGED = document.Affected, document.FaultsChanged
 SECTIONS: Mapping[str, Mapping[str, Method]] = {
@@ -70,12 +72,12 @@ SECTIONS: Mapping[str, Mapping[str, Method]] = {
         "snapshot.list": Method(ALL, data.ListSnapshots, backup.SnapshotList),
         "snapshot.verify": Method(ALL, data.VerifySnapshots, backup.Verification),
         "snapshot.flush": Method(ALL, data.FlushChanges, "saved"),
-        "snapshot.restore": Method(LOCAL, data.RestoreSnapshot, backup.RestoredSnapshot),
+        "snapshot.restore": Method(REPAIRS, data.RestoreSnapshot, backup.RestoredSnapshot),
         "kv.restore": Method(MAINTENANCE, data.RestoreKeys, RestoredKeys),
         "kv.revision": Method(ALL, data.FindRevision, RevisionAt),
         "save": Method(LOCAL, params.Save, "name ms"),
         "restore": Method(LOCAL, params.Restore, "name ms restarted"),
-        "recover": Method(LOCAL, data.Recover, recovery.Recovery),
+        "recover": Method(REPAIRS, data.Recover, recovery.Recovery),
         "install": Method(LOCAL, data.Install, recovery.Replaced),
         "compact": Method(MAINTENANCE, data.Compact, "revision"),
         "alarm.list": Method(
@@ -86,7 +88,7 @@ SECTIONS: Mapping[str, Mapping[str, Method]] = {
     "Nodes": {
         "resolve": Method(ALL, params.Resolve, "selector resolved"),
         "logs": Method(ALL, params.OnNodes, "paths", "Return the paths of the log files."),
-        "start": Method(DRILLS, params.Start, AFFECTED),
+        "start": Method(MAINTENANCE, params.Start, AFFECTED),
         "stop": Method(DRILLS, params.Stop, AFFECTED),
         "restart": Method(MAINTENANCE, params.RestartNodes, AFFECTED),
         "kill": Method(DRILLS, params.Kill, AFFECTED),
@@ -99,7 +101,8 @@ SECTIONS: Mapping[str, Mapping[str, Method]] = {
         "add": Method(LOCAL, params.Add, "node id role client ms"),
         "promote": Method(LOCAL, params.Promote, AFFECTED),
         "remove": Method(LOCAL, params.Remove, AFFECTED),
-        "replace": Method(LOCAL, params.Replace, AFFECTED),
+        "replace": Method(REPAIRS, params.Replace, AFFECTED),
+        "plan": Method(Kind.MAINTAINED, params.Plan, MachinePlan),
         "authenticate": Method(ALL & ~Kind.TARGET, params.Authenticate, "user per_call"),
     },
     "Faults": {

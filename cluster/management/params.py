@@ -10,7 +10,7 @@ classes, and the pages of `docs/reference` show their docstrings. Tests compare 
 
 from __future__ import annotations
 
-from typing import Annotated, Any
+from typing import Annotated, Any, Literal
 
 import msgspec
 
@@ -168,6 +168,16 @@ class Remove(Change, frozen=True):
 
 class Replace(Change, frozen=True):
     """Replace each node with an empty one with a new member ID."""
+
+
+class Plan(Params, frozen=True):
+    """List the commands that an operation would run on the machines of a connected cluster. For
+    `start` and `replace`, also run its checks. The others have `dry_run` for that."""
+
+    command: Literal["start", "replace", "recover", "restore"]
+    """`restore` stands for `snapshot.restore`."""
+    nodes: tuple[str, ...] = ()
+    """Names or selectors, for `start` and `replace`."""
 
 
 class Health(Params, frozen=True):

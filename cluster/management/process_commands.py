@@ -78,13 +78,14 @@ class ProcessCommands:
         self._services = commands.services
         self._disks = disks
         commands.register(
-            start=self._start,
             stop=self._stop,
             kill=self._kill,
             pause=self._pause,
             resume=self._resume,
             logs=self._logs,
         )
+        if not self._supervisor.config.is_connected:
+            commands.register(start=self._start)
 
     async def _start(self, params: Start) -> Result:
         async def act(process: Subject) -> bool:

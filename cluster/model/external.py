@@ -38,14 +38,15 @@ PROCEDURES: Final[Mapping[str, tuple[str, str]]] = {
         verb: (MEMBERS, f"{RECONFIGURATION} (etcdctl member {verb})")
         for verb in ("add", "promote", "remove")
     },
-    "start": (MEMBERS, "start it on its machine, for example with systemctl start etcd"),
-    "replace": (MEMBERS, f"{RECONFIGURATION} (etcdctl member remove, then member add)"),
     "reconfigure": (MEMBERS, "change their flags, then conclave restart all --rolling"),
     "save": (DATA, "conclave snapshot save FILE"),
-    **dict.fromkeys(("restore", "recover", "install", "snapshot.restore"), (DATA, RECOVERY)),
+    **dict.fromkeys(("restore", "install"), (DATA, "conclave snapshot restore FILE")),
 }
 """Commands that a connected cluster never permits, each with the reason and a hint."""
 NOT_ON_TARGETS: Final[Mapping[str, str]] = {
+    **dict.fromkeys(
+        ("replace", "recover", "snapshot.restore", "plan"), "that needs a connected cluster"
+    ),
     "authenticate": "the target file names the user",
     "slow": "the target has no command for this fault",
     "failpoint": "failpoints are not supported on a target",
@@ -62,6 +63,10 @@ def not_permitted(method: str, cluster: str, kind: Kind, permitted: Kind) -> Bad
         return BadRequest(f"{method}: {reason}", hint=hint)
     if kind is Kind.TARGET:
         return BadRequest(f"{method}: {NOT_ON_TARGETS[method]}", hint="conclave status")
+    if kind is Kind.LOCAL:
+        return BadRequest(
+            f"{method}: cluster {cluster!r} is not a connected one", hint="conclave ls"
+        )
     explain = only_observed if Kind.MAINTAINED in permitted else refusal
     return explain(method.replace(".", " "), cluster)
 

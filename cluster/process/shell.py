@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import shlex
 import signal
 import subprocess
 from collections.abc import Mapping, Sequence
@@ -58,6 +59,9 @@ class Shell:
         limit_s: float | None = COMMAND_S,
         log: Path | None = None,
         bytes_max: int = OUTPUT_BYTES_MAX,
+        stdin: IO[bytes] | None = None,
+        stdout: IO[bytes] | None = None,
+        stderr: IO[bytes] | None = None,
     ) -> str:
         """Run a command; returns its output, or the end of a longer one.
 
@@ -65,6 +69,7 @@ class Shell:
             limit_s: None = it may take any time. Then it dies with this process.
             log: the file to which this process writes. The command writes there too, also what it
                 leaves in the background.
+            stdin, stdout, stderr: files for its streams. The output is what does not go there.
 
         Raises:
             CommandFailed: it failed, or hung.
@@ -72,18 +77,21 @@ class Shell:
         before = 0 if log is None else size_of(log)
         process = self.begin(
             text,
-            stdout=subprocess.PIPE if log is None else None,
+            stdin=stdin or subprocess.DEVNULL,
+            stdout=stdout or (subprocess.PIPE if log is None else None),
+            stderr=stderr or (subprocess.PIPE if stdout else subprocess.STDOUT),
             preexec_fn=syscalls.die_with_parent if limit_s is None else None,
         )
+        pipe = process.stdout or process.stderr
         try:
             async with asyncio.timeout(limit_s):
-                output = b"" if process.stdout is None else await _tail(process.stdout, bytes_max)
+                output = b"" if pipe is None else await _tail(pipe, bytes_max)
                 await wait_exit(process.pid)
         except TimeoutError:
             raise CommandFailed(text, f"timed out after {limit_s:g} s") from None
         finally:
-            if process.stdout is not None:
-                process.stdout.close()
+            if pipe is not None:
+                pipe.close()
             if process.poll() is None:
                 end_group(process)
         answer = output.decode(errors="replace").strip()
@@ -118,6 +126,11 @@ class Shell:
     def follow(self, text: str) -> subprocess.Popen[bytes]:
         """Start a command that writes to the output of this process, and dies with it."""
         return self.begin(text, stdout=None, preexec_fn=syscalls.die_with_parent)
+
+
+def with_sudo(text: str) -> str:
+    """Return a command that runs a text as root, and fails instead of asking for a password."""
+    return f"sudo -n /bin/sh -c {shlex.quote(text)}"
 
 
 def for_login_shell(text: str) -> str:

@@ -142,8 +142,9 @@ class Table:
         """The name of the node with a member ID."""
         return self._names.get(member_id)
 
-    def admit(self, node: Node) -> None:
-        rows = [*self._nodes.values(), node]
+    def admit(self, node: Node, *, by_name: bool = False) -> None:
+        """Nodes are ordered by their numbers. Those without one keep their order, or `by_name`."""
+        rows = sorted([*self._nodes.values(), node], key=lambda row: row.name if by_name else "")
         self._nodes = {row.name: row for row in sorted(rows, key=lambda row: node_number(row.name))}
         self._names[node.member_id] = node.name
         self.external_members.pop(node.member_id, None)

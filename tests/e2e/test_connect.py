@@ -67,7 +67,7 @@ def test_observation_writes_nothing_and_sends_few_requests(home, staging):
             write()
     for line in ("kv put k v", "kv del / --prefix"):
         assert "--allow-maintenance" in home(*line.split()).stderr
-    assert "etcdutl snapshot restore" in home.document("recover", "--yes")["hint"]
+    assert "--allow-maintenance" in home.document("recover", "--yes")["hint"]
     del home.environment["CONCLAVE_CLUSTER"]
     assert home("kv", "put", "k", "v").returncode == 3
     cluster.wait("ready", for_=2)

@@ -15,8 +15,9 @@ from typing import Final, Literal, NamedTuple
 from conclave.cluster.engine.external.evidence import NEVER, Member
 from conclave.cluster.engine.external.monitor import Monitor
 from conclave.cluster.engine.external.route import Foreign
+from conclave.cluster.model.errors import Unsafe
 from conclave.cluster.observe.handshake import presented
-from conclave.cluster.supervisor.health_warnings import Certificate
+from conclave.cluster.supervisor.health_warnings import Certificate, expired
 from conclave.transport.tls import ClientFiles
 
 EVERY_S: Final = 60.0
@@ -24,6 +25,8 @@ EVERY_S: Final = 60.0
 AGAIN_S: Final = 10.0
 """The same after an expiry, or if the member has stopped or started since."""
 LOOK_S: Final = 0.2
+RETURN_S: Final = 60.0
+"""A certificate must last this long for a member to be started."""
 HAS_EXPIRED: Final = 10
 """OpenSSL's X509_V_ERR_CERT_HAS_EXPIRED. It follows only if the issuer is trusted."""
 LOOPBACK: Final = ("https://127.", "https://localhost:", "https://[::1]:", "https://0.0.0.0:")
@@ -68,6 +71,21 @@ class Certificates:
     async def refresh(self) -> None:
         """Read all ports now."""
         await asyncio.gather(*map(self._read, self._ports()))
+
+    async def check_return(self, name: str) -> None:
+        """Check that a member that starts now can connect. Open connections outlive an expiry. It
+        needs new ones with each peer and with the supervisor, so every certificate counts.
+
+        Raises:
+            Unsafe: one has expired, or is about to.
+        """
+        await self.refresh()
+        in_use, now_s = self.in_use(), time.time()
+        if found := expired(in_use, now_s) or expired(in_use, now_s + RETURN_S, "expires"):
+            raise Unsafe(
+                f"{name} could not return: {'; '.join(each['text'] for each in found)}",
+                hint=found[0]["hint"],
+            )
 
     def has_tried(self) -> bool:
         """Whether each port has had a handshake, or an attempt."""

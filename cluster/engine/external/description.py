@@ -15,8 +15,8 @@ from typing import Final
 
 import msgspec
 
+from conclave.cluster.engine.machines.machine import Machine
 from conclave.cluster.model.errors import BadRequest
-from conclave.cluster.process.attendant import Outside
 from conclave.cluster.settings.config import NODES_MAX, ClusterConfig
 from conclave.cluster.settings.tls import Credentials
 from conclave.transport.tls import ClientFiles, ServerFiles
@@ -34,6 +34,12 @@ class ExternalMember(msgspec.Struct, frozen=True, kw_only=True):
     endpoint: str
     """Where it has responded last; "" = nowhere."""
     learner: bool = False
+    advertised: tuple[str, ...] = ()
+    """Its client URLs in the member list, as endpoints."""
+    peer_url: str = ""
+    """Its peer URLs there, separated by commas."""
+    version: str = ""
+    """The release that it has reported last."""
 
 
 class ExternalCluster(msgspec.Struct, frozen=True, kw_only=True):
@@ -48,6 +54,9 @@ class ExternalCluster(msgspec.Struct, frozen=True, kw_only=True):
     user: str = ""
     password_file: str = ""
     target_file: str = ""
+    peer_urls: dict[str, str] = {}
+    """Of the members of the target file, by their names there. A new member with the same peer
+    URL runs on the same machine, so it gets that name."""
     allows_maintenance: bool = False
 
     def config(self, name: str) -> ClusterConfig:
@@ -78,8 +87,8 @@ def described_in(config: ClusterConfig) -> ExternalCluster:
 
 class Secrets(msgspec.Struct, frozen=True, kw_only=True):
     password: str = ""
-    processes: dict[int, Outside] = {}
-    """The commands that restart each member, by its ID. Variables may put secrets into them."""
+    machines: dict[str, Machine] = {}
+    """By the names in the target file. Variables may put secrets into their commands."""
 
     @contextmanager
     def passed(self) -> Iterator[None]:

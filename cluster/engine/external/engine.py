@@ -13,7 +13,7 @@ import asyncio
 import os
 import time
 from contextlib import suppress
-from typing import Final, Generic, TypeVar
+from typing import TYPE_CHECKING, Final, Generic, TypeVar
 
 import msgspec
 
@@ -22,6 +22,7 @@ from conclave.cluster.engine.external.description import ExternalCluster, Secret
 from conclave.cluster.engine.external.monitor import BATCH_S, Monitor
 from conclave.cluster.engine.external.tracker import Tracker
 from conclave.cluster.engine.external.view import View
+from conclave.cluster.engine.machines.machine import Machine
 from conclave.cluster.engine.own import Engine, Fork
 from conclave.cluster.faults.fault import InjectedFault
 from conclave.cluster.model import external
@@ -35,9 +36,13 @@ from conclave.cluster.settings.config import ClusterConfig, ClusterPaths, Identi
 from conclave.cluster.supervisor.supervisor import Supervisor
 from conclave.cluster.supervisor.table import Node
 
+if TYPE_CHECKING:
+    from conclave.cluster.engine.machines.control import Control
+    from conclave.cluster.engine.machines.probe import Probe
+
 WITH_TOKEN: Final = frozenset(
     {"token", "kv.restore", "snapshot.save", "compact", "alarm.list", "alarm.disarm"}
-    | {"backup", "defrag", "transfer", "restart", "diagnose"}
+    | {"backup", "defrag", "transfer", "restart", "replace", "diagnose"}
 )
 CHECK_EVERY_S: Final = 30.0
 """Between commands, the dashboard needs the token, and the health a rejected password."""
@@ -45,7 +50,7 @@ C = TypeVar("C", bound=ExternalCluster)
 
 
 class ExternalEngine(Engine, Generic[C]):
-    """What holds for every external etcd: conclave manages neither its members nor its data."""
+    """What holds for every external etcd: the supervisor does not run its members."""
 
     leader_leaves_last = False
 
@@ -162,22 +167,54 @@ class ConnectedEngine(ExternalEngine[ExternalCluster]):
 
     def process_of(self, name: str) -> Outside:
         """Raises `BadRequest` if the target file has no working commands for a restart."""
-        file = self._cluster.target_file
-        process = self._secrets.processes.get(self.view.member(name).id)
-        if process is not None and not process.reason:
-            return process
-        missing = (
-            f"it had no commands in {file} at the last connect"
-            if file
-            else "that requires a target file"
-        )
+        machine = self._machine(name)
+        if reason := machine.restart_refusal if machine else self._absence():
+            raise BadRequest(f"cannot restart {name}: {reason}", hint=self.check_hint)
+        assert machine is not None
+        return machine.process()
+
+    def can_repair(self, name: str) -> str:
+        """Why `start` and `replace` cannot act on a member; "" = they can."""
+        machine = self._machine(name)
+        return machine.lack() if machine else self._absence()
+
+    def control(self, name: str) -> Control:
+        """The machine of a member. Raises `BadRequest` unless `can_repair` has no objection."""
+        from conclave.cluster.engine.machines.control import Control  # few connections need it
+
+        if reason := self.can_repair(name):
+            raise BadRequest(f"cannot act on {name}: {reason}", hint=self.check_hint)
+        machine, log = self._secrets.machines[name], self._paths.log(name)
+        return Control(name, machine, log, self._secrets.password, self.check_hint)
+
+    async def probe_member(self, name: str) -> Probe:
+        """Run read-only commands on the machine of a member. Raises like `control`."""
+        return await self.control(name).probe()
+
+    def peer_url(self, name: str) -> str:
+        """That of the member that it replaces. Raises like `control`."""
+        self.control(name)
+        return self.view.description().peer_urls[name]
+
+    @property
+    def cluster_id(self) -> int:
+        return self._monitor.evidence.cluster_id
+
+    @property
+    def check_hint(self) -> str:
+        """The hint for commands of the target file that are missing or fail."""
         again = f"conclave connect {self._name}"
-        raise BadRequest(
-            f"cannot restart {name}: {process.reason if process else missing}",
-            hint=f"check the file and the member, then {again}"
-            if file
-            else f"{again} --target FILE --allow-maintenance",
-        )
+        if self._cluster.target_file:
+            return f"check the file and the member, then {again}"
+        return f"{again} --target FILE --allow-maintenance"
+
+    def _machine(self, name: str) -> Machine | None:
+        return self._secrets.machines.get(name) if name in self._cluster.peer_urls else None
+
+    def _absence(self) -> str:
+        if file := self._cluster.target_file:
+            return f"it had no commands in {file} at the last connect"
+        return "that requires a target file"
 
     async def work(self, fork: Fork, faults_path: str) -> None:
         """Keep the token valid. A `Tracker` polls the members."""

@@ -55,6 +55,10 @@ class Member:
     """Its client URLs in the member list, as endpoints."""
     peer_urls: tuple[str, ...] = ()
     """Its peer URLs there, as endpoints."""
+    peer_url: str = ""
+    """The same as they are listed, separated by commas."""
+    version: str = ""
+    """The release that it has reported last."""
     endpoint: str = ""
     """Where it has responded last; "" = nowhere, or another member responds there now."""
     responds: bool = False
@@ -102,6 +106,7 @@ class Member:
 
     def take_observation(self, seen: Observation, delay_s: float, fastest_s: float) -> None:
         self.observation, self.delay_s, self.fastest_s = seen, delay_s, fastest_s
+        self.version = seen.version or self.version
         self.lateness.add(round(seen.duration_s * 1e9))
 
     def take_metrics(self, now: Metrics, apart_s_min: float) -> None:
@@ -128,12 +133,21 @@ class Evidence:
     """The members of one cluster."""
 
     def __init__(self, cluster: ExternalCluster, now_s: float) -> None:
+        self.begin(cluster, now_s)
+
+    def begin(self, cluster: ExternalCluster, now_s: float) -> None:
+        """Know only a description, as at the start or after a restore."""
+        self._names = {url: name for name, url in cluster.peer_urls.items()}
+        """The names in the target file, by peer URL."""
         self.cluster_id = cluster.cluster_id
         self.members = {
             each.id: Member(
                 id=each.id,
                 name=each.name,
                 learner=each.learner,
+                advertised=each.advertised,
+                peer_url=each.peer_url,
+                version=each.version,
                 endpoint=each.endpoint,
                 changed_s=now_s,
             )
@@ -205,8 +219,11 @@ class Evidence:
             )
             member.advertised = tuple(filter(None, map(endpoint_of, each.client_urls)))
             member.peer_urls = tuple(filter(None, map(endpoint_of, each.peer_urls)))
-            if member.name == f"{each.id:x}" and self._is_usable(each.name):
-                member.name = each.name
+            member.peer_url = ",".join(each.peer_urls)
+            in_file = self._names.get(member.peer_url)
+            name = in_file or ("" if each.name in self._names.values() else each.name)
+            if member.name == f"{each.id:x}" and self._is_usable(name):
+                member.name = name
 
     def _is_usable(self, name: str) -> bool:
         """etcd allows any name, even twice. A member has none before its first start."""

@@ -66,6 +66,17 @@ class Monitor:
                 timer.cancel()
                 await asyncio.sleep(BATCH_S)
 
+    def forget_foreign(self) -> None:
+        """Ask the endpoints again at once at which another cluster has responded."""
+        self._forget([url for url, each in self.routes.items() if isinstance(each.error, Foreign)])
+
+    def _forget(self, endpoints: list[str]) -> None:
+        for endpoint in endpoints:
+            del self.routes[endpoint]
+            if polling := self._polling.pop(endpoint, None):
+                polling.cancel()
+        self._news.set()
+
     def responding(self) -> list[Route]:
         """The routes that are polled and respond."""
         routes, now_s = (self.routes[each] for each in self._polling), time.monotonic()

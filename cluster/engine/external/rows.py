@@ -130,7 +130,7 @@ class Rows:
             published=True,
         )
         self._rows[member.id] = Row(node)
-        self._supervisor.nodes.admit(node)
+        self._supervisor.nodes.admit(node, by_name=True)
 
     def _remove(self, row: Row) -> None:
         node = row.node

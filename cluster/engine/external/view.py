@@ -63,11 +63,16 @@ class View:
     def description(self) -> ExternalCluster:
         """The cluster with its present members."""
         members = tuple(
-            ExternalMember(name=each.name, id=each.id, endpoint=each.endpoint, learner=each.learner)
+            ExternalMember(
+                **{name: getattr(each, name) for name in ExternalMember.__struct_fields__}
+            )
             for each, _ in self.seen.values()
         )
-        cluster_id = self._evidence.cluster_id
-        return msgspec.structs.replace(self.monitor.cluster, cluster_id=cluster_id, members=members)
+        cluster, cluster_id = self.monitor.cluster, self._evidence.cluster_id
+        moved = {e.name: e.peer_url for e in members if e.name in cluster.peer_urls and e.peer_url}
+        return msgspec.structs.replace(
+            cluster, cluster_id=cluster_id, members=members, peer_urls=cluster.peer_urls | moved
+        )
 
     def judge(self, now_s: float, asked_s: float) -> None:
         """Renew the verdicts. Contact before `asked_s` does not make a member healthy."""

@@ -1,6 +1,6 @@
-"""Reads the write-ahead log (WAL) of a real etcd, and appends entries to one.
+"""Reads the write-ahead log (WAL) of a real etcd, appends entries to one, and begins a new one.
 
-etcd's programs cannot do either for a recovery: they do not print the end of a log, and
+etcd's programs cannot do that for a recovery: they do not print the end of a log, and
 `--force-new-cluster` drops the entries that the member has not seen committed.
 
 The files `member/wal/*.wal` are a series of frames, followed by zeros:
@@ -21,6 +21,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from itertools import dropwhile, islice
 from pathlib import Path
@@ -80,6 +81,40 @@ def read_ids(directory: Path, wal: Path = WAL) -> tuple[int, int]:
     except (StopIteration, Damaged, ValueError):
         return 0, 0
     return metadata.number(2), metadata.number(1)
+
+
+def ids_in(head: bytes) -> tuple[int, int]:
+    """As `read_ids`, from the first bytes of a WAL file. They are a CRC and the metadata."""
+    start, crc = 0, 0
+    for _ in range(2):
+        length = int.from_bytes(head[start : start + WORD_BYTES - 1], "little")
+        start += WORD_BYTES
+        if (record := _decode(head[start : start + length], crc, 0)) is None:
+            return 0, 0
+        start, crc = start + length + -length % WORD_BYTES, record.crc
+    with suppress(ValueError):
+        if record and record.kind == METADATA:
+            return Fields(record.data).number(2), Fields(record.data).number(1)
+    return 0, 0
+
+
+def write_seed(store: Path, cluster: int, member: int) -> None:
+    """Create the directory `member` of an etcd that has joined a cluster, and has received nothing.
+
+    Source: etcd server/storage/wal/wal.go (Create), server/etcdserver/bootstrap.go.
+    """
+    crc, frames = 0, []
+    for kind, data in (
+        (CRC, b""),
+        (METADATA, _numbers(member, cluster)),
+        (SNAPSHOT, _numbers(0, 0)),
+    ):
+        crc = crc32c(data, crc)
+        frames.append(_frame(kind, crc, data))
+    for directory in (store, store / "snap", store / "wal"):
+        directory.mkdir(mode=0o700)
+    (file := store / "wal" / f"{0:016x}-{0:016x}.wal").touch(mode=0o600)
+    file.write_bytes(b"".join(frames))
 
 
 def start_refusal(directory: Path, cluster: int) -> str:
@@ -177,11 +212,15 @@ def append_entries(directory: Path, entries: Sequence[bytes]) -> int:
         for index, data in enumerate(entries, log.index + 1):
             entry = _numbers(NORMAL, log.term, index) + wire.field(4, data)
             crc = crc32c(entry, crc)
-            record = _numbers(ENTRY, crc) + wire.field(3, entry)
-            padding = -len(record) % WORD_BYTES
-            file.write(len(record).to_bytes(7, "little") + bytes([padding and 0x80 + padding]))
-            file.write(record + bytes(padding))
+            file.write(_frame(ENTRY, crc, entry))
     return log.index + len(entries)
+
+
+def _frame(kind: int, crc: int, data: bytes) -> bytes:
+    record = _numbers(kind, crc) + wire.field(3, data)
+    padding = -len(record) % WORD_BYTES
+    head = len(record).to_bytes(7, "little") + bytes([padding and 0x80 + padding])
+    return head + record + bytes(padding)
 
 
 def _numbers(*values: int) -> bytes:

@@ -2,6 +2,7 @@
 
 commands     select the nodes, check a change and record its intent
 controller   takes the steps of recorded changes, also after a restart
+steps        the steps that act on a node
 retirement   stops the nodes of removed members
 requests     sends a request to the voters
 """

@@ -7,7 +7,7 @@ and hands it to the controller.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
@@ -21,7 +21,7 @@ from conclave.cluster.host.store_watch import StoreWatch
 from conclave.cluster.management import params as api
 from conclave.cluster.management.caller import caller_has_left
 from conclave.cluster.management.commands import INTERRUPTED, Commands, Result
-from conclave.cluster.management.members.controller import Controller, progress_of
+from conclave.cluster.management.members.controller import Controller
 from conclave.cluster.management.members.gain import Gain
 from conclave.cluster.management.members.requests import CALL_S, Requests, deadline_after
 from conclave.cluster.management.members.transfers import Transfers
@@ -30,11 +30,11 @@ from conclave.cluster.management.registry import NodeRegistry
 from conclave.cluster.model.errors import BadRequest, ClusterError, Conflict, Degraded
 from conclave.cluster.model.state import State
 from conclave.cluster.operations.members.change import Change
+from conclave.cluster.operations.members.next_step import Actual
 from conclave.cluster.operations.turns import Turns
 from conclave.cluster.supervisor.status import recovery_hint
 from conclave.cluster.supervisor.table import Node
 from conclave.progress import report
-from conclave.store.space import size_of_tree
 
 if TYPE_CHECKING:
     from conclave.cluster.engine.comparer import Comparer
@@ -99,6 +99,15 @@ class MemberCommands:
         nodes.take_members(found)
         return sorted(nodes.external_members.keys() - nodes.external_members_up())
 
+    async def check_replace(self, selectors: Sequence[str]) -> list[str]:
+        """Run the checks of `replace`, and return the names that it would act on."""
+        names = self._absent(selectors)
+        if (rest := [each for each in selectors if each not in names]) or not names:
+            names += [node.name for node in self._commands.select_nodes(rest)]
+        for name in names:
+            await self._checked_replacement(name, deadline_after(IDLE_MS["replace"]))
+        return names
+
     async def _in_turn(
         self,
         name: str,
@@ -119,8 +128,7 @@ class MemberCommands:
 
     async def _on_each(self, act: Action, params: api.Change, deadline: Deadline) -> Result:
         """Act on the selected nodes. A name also selects a node that a change has taken out."""
-        unfinished, nodes = self._controller.changes.by_node, self._supervisor.nodes
-        absent = [name for name in unfinished if name in params.nodes and name not in nodes]
+        absent = self._absent(params.nodes)
         for name in absent:
             await act(name, deadline)
         result: Result = {"resolved": [], "done": [], "unchanged": [], "failed": {}}
@@ -131,13 +139,17 @@ class MemberCommands:
         lists = {key: [*absent, *result[key]] for key in ("resolved", "done")}
         return {**result, **lists, "selector": " ".join(params.nodes)}
 
+    def _absent(self, selectors: Sequence[str]) -> list[str]:
+        unfinished, nodes = self._controller.changes.by_node, self._supervisor.nodes
+        return [name for name in unfinished if name in selectors and name not in nodes]
+
     # Commands.
 
     async def _add(self, params: api.Add, deadline: Deadline) -> Result:
         name = self._registry.free_name()
-        self._check_room_for_store(name)
+        await self._controller.steps.check(name)
         await self._check_data_for(name)
-        self._registry.prepare(name)
+        self._controller.steps.prepare(name)
         actual = await self._controller.observe(name, deadline)
         await self._controller.perform(
             Change("add", name, learner=params.learner), actual, deadline
@@ -182,24 +194,29 @@ class MemberCommands:
         return {**result, "selector": " ".join(params.nodes)}
 
     async def _replace(self, name: str, deadline: Deadline, *, joins: bool = True) -> bool:
-        """Replace a node. If one is joining under that name and can go on, complete that."""
+        change, actual = await self._checked_replacement(name, deadline)
+        self._controller.steps.prepare(name)
+        await self._controller.perform(change, actual, deadline, joins=joins)
+        return True
+
+    async def _checked_replacement(self, name: str, deadline: Deadline) -> tuple[Change, Actual]:
+        """If a node is joining under that name and can go on, the change completes that."""
+        steps = self._controller.steps
+        await steps.check_quorum(name)
         actual = await self._controller.observe(name, deadline)
         node, earlier = self._supervisor.nodes.get(name), self._controller.changes.by_node.get(name)
         leaves = node is not None
         learner = actual.members.get(actual.node_id, False)
         if earlier is not None and earlier.command != "remove":
             is_joining = learner and actual.node_id != earlier.old_id
-            leaves = leaves and not (is_joining and progress_of(node) != "down")
+            leaves = leaves and not (is_joining and actual.progress != "down")
             learner = earlier.learner
         self._check_room_for_learner(actual.members, actual.node_id or actual.unstarted_id)
         if node is not None and leaves:
             self._check_removable(node)
-            self._check_room_for_store(name)
+            await steps.check(name)
             await self._check_data_for(name)
-        self._registry.prepare(name)
-        change = Change("replace", name, actual.node_id if leaves else 0, learner)
-        await self._controller.perform(change, actual, deadline, joins=joins)
-        return True
+        return Change("replace", name, actual.node_id if leaves else 0, learner), actual
 
     async def _defrag(self, transfers: Transfers, params: api.Defrag, deadline: Deadline) -> Result:
         """etcd's maintenance request. It changes no membership, but needs the same client."""
@@ -284,14 +301,6 @@ class MemberCommands:
                     f"{name} could get wrong data from the leader: {reason['text']}",
                     hint=other_leader or reason["hint"],
                 )
-
-    def _check_room_for_store(self, name: str) -> None:
-        """Check that a new node's copy of the data fits. The smallest store is the estimate."""
-        stores = [node.database for node in self._supervisor.nodes.serving if node.database]
-        if stores:
-            data = stores[0].parent.parent
-            directory = data / name if (data / name).is_dir() else data
-            check_room(f"the store of {name}", directory, min(map(size_of_tree, stores)))
 
     def _check_room_for_learner(self, members: Mapping[int, bool], own_id: int) -> None:
         """Check that there is no other learner, because the new node starts as one and only one is

@@ -8,7 +8,6 @@ next supervisor.
 from __future__ import annotations
 
 from contextlib import suppress
-from dataclasses import replace
 from typing import Final
 
 from conclave.cluster.host.deadline import Deadline
@@ -22,8 +21,7 @@ from conclave.cluster.management.members.requests import (
     deadline_after,
     left_ms,
 )
-from conclave.cluster.management.members.retirement import Retirement
-from conclave.cluster.management.registry import NodeRegistry
+from conclave.cluster.management.members.steps import Steps
 from conclave.cluster.model.document import Event
 from conclave.cluster.model.errors import ClusterError, NotReady, WaitTimeout
 from conclave.cluster.model.hints import AS_ROOT, for_cluster
@@ -31,16 +29,13 @@ from conclave.cluster.model.state import DOWN, State
 from conclave.cluster.operations.members.change import Change, Changes
 from conclave.cluster.operations.members.next_step import (
     Actual,
-    Progress,
     Step,
     has_begun,
     next_step,
 )
 from conclave.cluster.operations.reconciliation import Unfinished
-from conclave.cluster.process.restart_policy import ExitClass
 from conclave.cluster.settings.config import ClusterPaths
 from conclave.cluster.supervisor.catching_up import reporting
-from conclave.cluster.supervisor.donor import choose_donor
 from conclave.cluster.supervisor.status import recovery_hint
 from conclave.cluster.supervisor.supervisor import Supervisor
 from conclave.cluster.supervisor.table import Node
@@ -50,8 +45,6 @@ ATTEMPT_MS: Final = 8_000
 """Limits an attempt without a command. etcd refuses changes for 5 s after a member's start."""
 CHECK_S: Final = 2.0
 """Time to find out whether a failed change had an effect. The client waits 5 s for the response."""
-STARTS_MAX: Final = 3
-"""A new etcd exits if it starts before its peers, as it may after `up`."""
 DOWN_MS: Final = 2_000
 """Time for the members to promote a node that is down, which they do if it had caught up."""
 APPLY_MS: Final = 5_000
@@ -65,21 +58,21 @@ class Controller:
     def __init__(
         self,
         supervisor: Supervisor,
-        registry: NodeRegistry,
+        steps: Steps,
         paths: ClusterPaths,
         requests: Requests,
     ) -> None:
         self._supervisor = supervisor
-        self._registry = registry
+        self.steps = steps
         self._paths = paths
         self._requests = requests
-        self.retirement = Retirement(supervisor, registry)
         self.changes = Changes(paths)
         self._inherited = self.changes.by_node
         """The changes of an earlier supervisor that this one has not tried yet."""
         self._obstacles: dict[str, ClusterError] = {}
         """The error of the last attempt, by node."""
-        supervisor.events.follow(self._on_event)
+        if not supervisor.config.is_connected:
+            supervisor.events.follow(self._on_event)
 
     def unfinished(self) -> list[Unfinished]:
         return [
@@ -106,17 +99,17 @@ class Controller:
         self._supervisor.nodes.take_members(members)
         for node in self._supervisor.nodes:
             if node.member_id not in members:
-                await self.retirement.retire(node)
+                await self.steps.retire(node.name)
 
     async def observe(self, name: str, deadline: Deadline, call_s: float = CALL_S) -> Actual:
         """Ask the leader for the members, and add what the supervisor knows of a node."""
-        url = self._registry.peer_url(name)
+        url = self.steps.peer_url(name)
         members, unstarted_id = await self._requests.ask(
             lambda members, endpoints: members.membership(endpoints, url, call_s), deadline
         )
         for node in self._supervisor.nodes:
             node.learner = members.get(node.member_id, node.learner)
-        return self._with_node(name, Actual(members, unstarted_id=unstarted_id))
+        return await self.steps.observe(name, Actual(members, unstarted_id=unstarted_id))
 
     async def perform(
         self, change: Change, actual: Actual, deadline: Deadline, *, joins: bool = True
@@ -208,25 +201,25 @@ class Controller:
         self, change: Change, actual: Actual, deadline: Deadline, *, joins: bool = True
     ) -> None:
         """The members are not listed again after a step, because the leader may have left."""
-        name, members = change.node, dict(actual.members)
+        name, members, steps = change.node, dict(actual.members), self.steps
         while True:
+            step = next_step(change, await steps.observe(name, Actual(members)))
             node = self._supervisor.nodes.get(name)
-            match next_step(change, self._with_node(name, Actual(members))):
+            match step:
                 case Step.REMOVE:
+                    await steps.release(name)
                     await self._remove(change.old_id, node, deadline)
                     del members[change.old_id]
-                case Step.RETIRE if node is not None:
-                    await self.retirement.retire(node)
                 case Step.RETIRE:
-                    self._registry.remove(name)
+                    await steps.retire(name)
                 case Step.JOIN if not joins:
                     return
                 case Step.JOIN:
                     members[await self._join(name, deadline)] = True
                 case Step.START if node is not None:
-                    await self._start(node, deadline)
+                    await steps.start(name, deadline)
                 case Step.CATCH_UP if node is not None:
-                    await self._catch_up(node, deadline)
+                    await steps.catch_up(name, deadline)
                 case Step.PROMOTE if node is not None:
                     await self.promote(node, deadline)
                     members[node.member_id] = False
@@ -236,20 +229,7 @@ class Controller:
                     report(f"'{change}' is complete", 0)
                     return
                 case _:
-                    raise self._down_error(name)
-
-    def _with_node(self, name: str, actual: Actual) -> Actual:
-        progress = progress_of(self._supervisor.nodes.get(name))
-        return replace(actual, node_id=self._registry.member_id(name), progress=progress)
-
-    def _down_error(self, name: str) -> ClusterError:
-        node = self._supervisor.nodes.get(name)
-        ended = node.exit if node else None
-        reason = (ended["detail"] or ended["reason"]) if ended else "it could not be forked"
-        hint = f"conclave replace {name}, or conclave remove {name}"
-        if ended and ended["reason"] == ExitClass.STORAGE.value:
-            hint = f"free space or repair the disk, then conclave replace {name}"
-        return ClusterError(f"the new node is down: {reason}", hint=hint)
+                    raise steps.down_error(name)
 
     async def _remove(self, member_id: int, node: Node | None, deadline: Deadline) -> None:
         await self._requests.ask(
@@ -260,8 +240,8 @@ class Controller:
 
     async def _join(self, name: str, deadline: Deadline) -> int:
         """Add a learner and its node; returns its ID."""
-        self._registry.prepare(name)
-        peer_url = self._registry.peer_url(name)
+        self.steps.prepare(name)
+        peer_url = self.steps.peer_url(name)
         self._supervisor.joining = name
         try:
             member_id = await self._requests.ask(
@@ -269,27 +249,8 @@ class Controller:
             )
         finally:
             self._supervisor.joining = None
-        self._supervisor.admit(self._registry.add(name, member_id))
+        self.steps.admit(name, member_id)
         return member_id
-
-    async def _start(self, node: Node, deadline: Deadline) -> None:
-        """A copy is usable only if the donor's files have the new member. The donor writes that
-        change with its next entry."""
-        if donor := choose_donor(self._supervisor, node):
-            with suppress(ClusterError):  # the node then gets records
-                await self._requests.ask(
-                    lambda members, _: members.commit_write(donor.direct_endpoint, CHECK_S),
-                    deadline,
-                )
-        await self._supervisor.start(node)
-
-    async def _catch_up(self, node: Node, deadline: Deadline) -> None:
-        await self._supervisor.await_work(
-            [node],
-            lambda: progress_of(node) != "catching-up",
-            deadline,
-            f"waiting for {node.name} to receive a snapshot",
-        )
 
     async def promote(self, node: Node, deadline: Deadline) -> None:
         """Make a learner a voter, as soon as it has caught up."""
@@ -315,18 +276,6 @@ class Controller:
                 deadline_after(min(APPLY_MS, left_ms(deadline))),
                 f"waiting for {node.name} to apply its promotion",
             )
-
-
-def progress_of(node: Node | None) -> Progress:
-    """How far a new node has come."""
-    if node is None or node.leaving:
-        return "down"
-    if node.state in DOWN - COMING and not node.timers and not node.restarting:
-        by_command = node.exit is not None and node.exit["expected"]
-        return "down" if by_command or node.starts >= STARTS_MAX else "startable"
-    page = node.page.status() if node.state is State.RUNNING else None
-    has_data = page is not None and page.member_id == node.member_id and page.applied > 0
-    return "has-data" if has_data else "catching-up"
 
 
 def _serves_as_learner(node: Node) -> bool:

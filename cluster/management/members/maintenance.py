@@ -38,7 +38,6 @@ from conclave.cluster.model.state import State
 from conclave.cluster.operations.turns import Turns
 from conclave.cluster.process.attendant import STILL_RUNS
 from conclave.cluster.process.outside_child import OutsideChild
-from conclave.cluster.supervisor.health_warnings import expired
 from conclave.cluster.supervisor.supervisor import OUTSIDE_START_MS
 from conclave.cluster.supervisor.table import Node
 from conclave.progress import report
@@ -49,8 +48,6 @@ NOTICE_MS: Final = 5_000
 """Time for the polls to notice that exit."""
 POLLS_MS: Final = 2_500
 """The same, while another member is down and waits for its start."""
-RETURN_S: Final = 60.0
-"""A certificate must last this long for a restart to begin."""
 EXIT: Final = "waiting for its exit after the 'stop' command"
 WRONG_MEMBER: Final = "check that its commands in the target file act on the member at its endpoint"
 
@@ -80,6 +77,7 @@ class ConnectedMaintenance:
         requests: Requests,
         transfers: Transfers,
         fork: Fork,
+        turns: Turns,
     ) -> None:
         self._commands = commands
         self._supervisor = commands.supervisor
@@ -87,7 +85,7 @@ class ConnectedMaintenance:
         self._tracker = tracker
         self._requests = requests
         self._fork = fork
-        self._turns = Turns()
+        self._turns = turns
         self._transfers = transfers
         commands.register(
             restart=partial(self._in_turn, "restart", self._restart),
@@ -172,7 +170,7 @@ class ConnectedMaintenance:
         async def restart(node: Node) -> bool:
             nodes, was_down = self._supervisor.nodes, node.state is State.EXITED
             if not was_down:
-                await self._check_certificates(node)
+                await self._engine.view.certificates.check_return(node.name)
                 self._check_responding([node.name])
                 await rolling.check(node)
                 await rolling.hand_over(node, self._transfer)
@@ -183,19 +181,6 @@ class ConnectedMaintenance:
             return True
 
         return await rolling.run(restart)
-
-    async def _check_certificates(self, node: Node) -> None:
-        """Open connections outlive an expiry. A restarted member needs new ones with each peer and
-        with the supervisor, so every certificate counts."""
-        certificates = self._engine.view.certificates
-        await certificates.refresh()
-        in_use, now_s = certificates.in_use(), time.time()
-        found = expired(in_use, now_s) or expired(in_use, now_s + RETURN_S, "expires")
-        if found:
-            raise Unsafe(
-                f"{node.name} could not return: {'; '.join(each['text'] for each in found)}",
-                hint=found[0]["hint"],
-            )
 
     def _check_restart(self, params: api.RestartNodes) -> None:
         if not params.rolling:

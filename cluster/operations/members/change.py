@@ -15,7 +15,7 @@ from conclave.atomic_file import sync_path
 from conclave.cluster.host.ownership import inner_folder
 from conclave.cluster.host.places import read_json, write_json
 from conclave.cluster.model.errors import Conflict
-from conclave.cluster.model.names import NODE_NAME
+from conclave.cluster.model.names import NAME
 from conclave.cluster.settings.config import ClusterPaths
 
 
@@ -23,7 +23,7 @@ class Change(msgspec.Struct, frozen=True, eq=False):
     """The intended state of one node."""
 
     command: Literal["add", "remove", "replace"]
-    node: Annotated[str, msgspec.Meta(pattern=f"^(?:{NODE_NAME.pattern})$")]
+    node: Annotated[str, msgspec.Meta(pattern=f"^(?:{NAME.pattern})$")]
     old_id: int = 0
     """The member that leaves; 0 = none."""
     learner: bool = False

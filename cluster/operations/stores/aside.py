@@ -32,8 +32,13 @@ from conclave.store.space import size_of_tree
 
 def new_place(paths: ClusterPaths, operation: str) -> Path:
     """An unused path for the stores that an operation replaces."""
+    return paths.aside / place_name(operation)
+
+
+def place_name(operation: str) -> str:
+    """The last part of such a path."""
     now = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
-    return paths.aside / f"{operation}-{now}-{os.urandom(3).hex()}"
+    return f"{operation}-{now}-{os.urandom(3).hex()}"
 
 
 class TakenDisks(NamedTuple):

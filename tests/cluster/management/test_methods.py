@@ -18,16 +18,17 @@ def permitted(kind):
 
 
 def test_local_cluster_has_all_methods():
-    assert permitted(Kind.LOCAL) == METHODS.keys()
+    assert permitted(Kind.LOCAL) == METHODS.keys() - {"plan"}
 
 
 def test_permission_for_maintenance_adds_only_maintenance():
     added = {"compact", "defrag", "alarm.disarm", "transfer", "restart", "kv.restore"}
+    added |= {"start", "replace", "recover", "snapshot.restore", "plan"}
 
     assert permitted(Kind.MAINTAINED) ^ permitted(Kind.OBSERVED) == added
 
 
-@pytest.mark.parametrize("kind", [Kind.TARGET, Kind.OBSERVED, Kind.MAINTAINED])
+@pytest.mark.parametrize("kind", Kind)
 def test_each_refusal_names_a_next_step(kind):
     for name in METHODS.keys() - permitted(kind):
         assert not_permitted(name, "prod", kind, METHODS[name].engines).hint
@@ -37,7 +38,7 @@ def test_each_refusal_names_a_next_step(kind):
     ("hint", "observed", "maintained"),
     [
         ("conclave health; conclave alarm list", [], []),
-        ("conclave start n1, or conclave resume paused", ["start", "resume"], ["start", "resume"]),
+        ("conclave start n1, or conclave resume paused", ["start", "resume"], ["resume"]),
         (FREE_SPACE_HINT, ["compact", "defrag", "alarm.disarm"], []),
         (LARGER_QUOTA, ["reconfigure"], ["reconfigure"]),
         (free_space_hint(allows_maintenance=False), [], []),

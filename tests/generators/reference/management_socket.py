@@ -222,7 +222,8 @@ def page() -> str:
             parts += [f"#### {name}\n", f"{method.purpose or summary(method.params)}\n"]
             parts.append(parameter_table(method.params, field_texts(method.params)))
             parts.append(f"Response: {answer_of(method)}\n")
-            parts.append(EXTERNAL[method.engines & ~Kind.LOCAL])
+            also = EXTERNAL[method.engines & ~Kind.LOCAL]
+            parts.append(also if Kind.LOCAL in method.engines else also.replace("Also", "Only"))
     parts.append("## Documents\n")
     for kind in reachable():
         parts += [f"### {kind.__name__}\n", f"{summary_of(kind)}\n", document_table(kind)]
@@ -232,6 +233,7 @@ def page() -> str:
 CONNECTED = Kind.OBSERVED | Kind.MAINTAINED
 EXTERNAL = {
     Kind(0): "",
+    Kind.MAINTAINED: "Also with `connect --allow-maintenance`.\n",
     Kind.TARGET: "Also on a drill's target.\n",
     Kind.TARGET | Kind.MAINTAINED: "Also on a target, and with `connect --allow-maintenance`.\n",
     Kind.TARGET | CONNECTED: "Also on any external etcd.\n",

@@ -11,6 +11,7 @@ import click
 
 from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.session import Session, pass_session
+from conclave.tools.cli.machine_plan import PLAN_OPTIONS, agreed_nodes
 from conclave.tools.cli.member_changes import changing, root_option
 from conclave.tools.cli.node_actions import (
     member_timeout_option,
@@ -27,7 +28,11 @@ def _command(name: str, text: str, *options: Any) -> click.Command:
     @pass_session
     def run(session: Session, /, **params: Any) -> None:
         with changing(session, name, params.pop("user")) if "user" in params else nullcontext():
-            run_on_nodes(session, name, **params)
+            if "yes" in params:
+                asked = {key: params.pop(key) for key in ("dry_run", "yes")}
+                params["nodes"] = agreed_nodes(session, name, params["nodes"], **asked)
+            if params["nodes"] is not None:
+                run_on_nodes(session, name, **params)
 
     for option in reversed((nodes_argument, *options)):
         run = option(run)
@@ -54,13 +59,16 @@ force_option = click.option(
 )
 start_command = _command(
     "start",
-    "Start nodes and services. Any that are already running are skipped.",
+    "Start nodes and services. Any that are already running are skipped.\n\n"
+    "On a connected cluster, it prints the commands for each machine, and asks. It refuses a "
+    "member whose data is gone.",
     click.option(
         "--wait/--no-wait",
         default=True,
         show_default=True,
         help="Wait until the nodes and services are ready.",
     ),
+    *PLAN_OPTIONS,
 )
 stop_command = _command(
     "stop",
@@ -164,7 +172,9 @@ replace_command = _command(
     "replace",
     "Replace nodes, for example after data corruption. New nodes copy the data from their "
     "peers.\n\n"
-    "The remaining nodes must form a quorum.",
+    "The remaining nodes must form a quorum. On a connected cluster, it prints the commands for "
+    "each machine, and asks. The old data is set aside there.",
     member_timeout_option,
     root_option,
+    *PLAN_OPTIONS,
 )

@@ -159,19 +159,23 @@ class Connection:
         file = TargetFile(options)
         cluster = replace(file.cluster, allows_maintenance=allows_maintenance)
         cluster = file.with_names(self._with_members(cluster, file.password))
-        processes = file.processes(cluster) if allows_maintenance else {}
+        machines = file.machines() if allows_maintenance else {}
         for each in cluster.members if allows_maintenance else ():
-            process = processes.get(each.id)
-            if reason := process.reason if process else "it was not found in the target file":
+            machine = machines.get(each.name)
+            if (
+                reason := machine.restart_refusal
+                if machine
+                else "it was not found in the target file"
+            ):
                 self.warnings.append(f"{each.name} cannot be restarted: {reason}")
-        return cluster, Secrets(password=file.password, processes=processes)
+        return cluster, Secrets(password=file.password, machines=machines)
 
     def _is_stored(self, cluster: ExternalCluster) -> bool:
         """Whether the user's settings are the stored ones."""
         stored = self._stored
         if stored is None:
             return False
-        return replace(cluster, cluster_id=stored.cluster_id, members=stored.members) == stored
+        return _with_findings(cluster, stored) == stored
 
     def _with_members(self, cluster: ExternalCluster, password: str) -> ExternalCluster:
         """Add the cluster's ID and its members. The stored members lead to a cluster whose first
@@ -179,7 +183,7 @@ class Connection:
         stored = self._stored
         if stored is None or stored.endpoints != cluster.endpoints:
             return self._accepted(look(cluster, password, Look.description))
-        known = replace(cluster, cluster_id=stored.cluster_id, members=stored.members)
+        known = _with_findings(cluster, stored)
         try:
             return look(known, password, Look.description)
         except Conflict:
@@ -217,6 +221,12 @@ class Connection:
         with suppress(ClusterError):  # without its password, only some releases tell
             return bool(look(replace(stored, user=""), "", Look.leader))
         return False
+
+
+def _with_findings(cluster: ExternalCluster, stored: ExternalCluster) -> ExternalCluster:
+    """The user's settings, with what earlier supervisors have learned."""
+    urls = stored.peer_urls if cluster.target_file else {}
+    return replace(cluster, cluster_id=stored.cluster_id, members=stored.members, peer_urls=urls)
 
 
 def _successor_of(known: ExternalCluster, password: str) -> ExternalCluster:

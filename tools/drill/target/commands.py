@@ -9,13 +9,16 @@ from __future__ import annotations
 import shlex
 from typing import Final
 
+from conclave.cluster.engine.machines.machine import BY_OWNER
 from conclave.cluster.process.shell import COMMAND_S
+from conclave.cluster.process.shell import with_sudo as as_root
 from conclave.tools.drill.target.file import LOCAL, Member, Target
 from conclave.tools.drill.target.preset import (
     ACTIONS,
     Preset,
     container_preset,
     pod_preset,
+    static_pod_preset,
     unit_preset,
 )
 
@@ -44,6 +47,8 @@ def preset_of(target: Target, name: str) -> Preset:
         return unit_preset(member.unit)
     if member.container:
         return container_preset(member.container)
+    if member.static_pod:
+        return static_pod_preset(member.static_pod)
     if member.pod and place is not None:
         return pod_preset(member.pod, place.kubeconfig, place.context, place.namespace)
     return Preset({})
@@ -57,7 +62,7 @@ def own_commands(member: Member) -> dict[str, str]:
 
 def with_sudo(member: Member, text: str) -> str:
     """Return a command as it runs on the member's machine."""
-    return f"sudo -n /bin/sh -c {shlex.quote(text)}" if member.sudo else text
+    return as_root(text) if member.sudo else text
 
 
 def commands_of(target: Target, name: str) -> dict[str, str]:
@@ -72,7 +77,7 @@ def start_timeout_s(target: Target, name: str) -> float:
     member = target.members[name]
     if member.start_timeout_ms is not None:
         return member.start_timeout_ms / 1e3
-    by_itself = member.start in ("true", ":") or (member.pod and not member.start)
+    by_itself = member.start in BY_OWNER or ((member.pod or member.static_pod) and not member.start)
     return BACKOFF_MAX_S + COMMAND_S if by_itself else COMMAND_S
 
 

@@ -33,7 +33,7 @@ from conclave.tools.scenario.plan.variable import FilledText
 from conclave.tools.scenario.plan.yaml_value import YamlValue, open_tree
 from conclave.tools.settings.yaml_tree import read_yaml_text
 
-PRESETS: Final = ("unit", "container", "pod")
+PRESETS: Final = ("unit", "container", "pod", "static_pod")
 LOCAL: Final = "local"
 """The value of `via` for this machine."""
 RESERVED: Final = frozenset({"client", "supervisor", *WORDS})
@@ -42,9 +42,9 @@ HINT: Final = "conclave target check --help shows an example"
 
 
 class Member(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """A member and the commands that control its process. A preset (`unit`, `container` or `pod`)
-    provides the commands. Custom commands extend or override the preset. They run in `/bin/sh`, or
-    in bash if that is the login shell of `ssh HOST`."""
+    """A member and the commands that control its process. A preset (`unit`, `container`,
+    `static_pod` or `pod`) provides the commands. Custom commands extend or override the preset.
+    They run in `/bin/sh`, or in bash if that is the login shell of `ssh HOST`."""
 
     endpoint: str
     """The client URL, such as `https://a.staging.example:2379`."""
@@ -56,8 +56,14 @@ class Member(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tr
     """The member's systemd unit."""
     container: str = ""
     """The member's Docker container, or `podman:NAME`."""
+    static_pod: str = ""
+    """The manifest of the member's static pod; kubeadm's is `/etc/kubernetes/manifests/etcd.yaml`.
+    To stop the member, the file gets a name with a leading dot, which the kubelet ignores."""
     pod: str = ""
     """The member's pod. Requires `kubernetes`."""
+    data_dir: str = ""
+    """The absolute path of its `--data-dir` on its machine, outside of any container. `start`,
+    `replace`, `recover` and `snapshot restore` require it."""
     check: str = ""
     """A read-only command that exits with code 0 if the process exists. Required with custom
     commands. If it prints the process ID, quick restarts are detected sooner."""
@@ -78,6 +84,8 @@ class Member(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tr
     """Cuts the network between this member and the others."""
     restore: str = ""
     """Undoes `cut`. Must be safe to run if the network is not cut."""
+    logs: str = ""
+    """Prints the end of the member's log, for the error of a failed `start` or `replace`."""
 
 
 class Tls(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -205,6 +213,11 @@ def _check_commands(target: Target, member: Member, row: YamlValue) -> None:
             container_preset(member.container)
         except ValueError as error:
             raise row.items()["container"].wrong(str(error)) from error
+    for key in ("data_dir", "static_pod"):
+        if (path := getattr(member, key)) and not path.startswith("/"):
+            raise row.items()[key].wrong(
+                f"{key!r} must be an absolute path on the member's machine"
+            )
     if member.pod and target.kubernetes is None:
         raise row.items()["pod"].wrong(
             "'pod' requires 'kubernetes' with kubeconfig, context and namespace", hint=HINT

@@ -3,6 +3,7 @@
     in the target file   run by           example of a command
     unit: etcd           systemd          systemctl kill --signal=SIGKILL etcd
     container: etcd-a    docker, podman   docker container kill etcd-a
+    static_pod: FILE     the kubelet      mv etcd.yaml .etcd.yaml.stopped
     pod: etcd-0          Kubernetes       kubectl delete pod etcd-0
 
 Each command is a text for /bin/sh on the machine that `via` names. Names from the file are quoted.
@@ -31,6 +32,9 @@ UNDO: Final[Mapping[str, str]] = {
     "cut": "restore",
 }
 """Fault → the command that ends it."""
+CONTAINER_SETTINGS: Final = "{{.Args}} {{.Config.Env}} {{range .Mounts}}{{.Source}} {{end}}"
+LOG_LINES: Final = 100
+"""Enough to reach the line before the stack trace of a panic."""
 LASTING_VOLUMES: Final = frozenset({"persistentVolumeClaim", "hostPath", "nfs"})
 """Kinds of volumes that outlive their pod."""
 
@@ -48,6 +52,10 @@ class Preset(NamedTuple):
     """The command that an obstacle rules out."""
     rights: str = ""
     """A harmless command that needs the same rights as the others; "" = there is none."""
+    logs: str = ""
+    """Prints the end of the member's log."""
+    settings: str = ""
+    """Prints its flags, variables and mounts, as far as they can be found."""
 
 
 def unit_preset(unit: str) -> Preset:
@@ -73,6 +81,10 @@ def unit_preset(unit: str) -> Preset:
         f"systemctl show --property=Transient {name}",
         lambda answer: transient if "Transient=yes" in answer else "",
         rights=commands["resume"],
+        logs=f"journalctl --unit={name} --lines={LOG_LINES} --output=cat --no-pager",
+        settings=f"systemctl show --property=ExecStart,Environment,User {name}\n"
+        f"systemctl show --property=EnvironmentFiles {name} | while IFS='= ' read -r _ file _; do\n"
+        """grep -v '^ *[#;]' "$file"; done""",
     )
 
 
@@ -94,6 +106,39 @@ def container_preset(reference: str) -> Preset:
         {action: getattr(found, action) for action in ("check", *OF_PROCESS)},
         f"{engine} container inspect --format 'rm={{{{.HostConfig.AutoRemove}}}}' {name}",
         lambda answer: "" if "rm=false" in answer else found.reason,
+        logs=f"{engine} container logs --tail {LOG_LINES} {name}",
+        settings=f"{engine} container inspect --format {quote(CONTAINER_SETTINGS)} {name}",
+    )
+
+
+def static_pod_preset(manifest: str) -> Preset:
+    """A pod that the kubelet runs from a file, as kubeadm sets it up.
+
+    The kubelet skips files whose name begins with a dot. The process is found by its peer address,
+    because a node need not have `crictl`. Without a process, `stop` gives the kubelet time to
+    notice, which also ends its back-off.
+    """
+    path = PurePosixPath(manifest)
+    active, stopped = quote(manifest), quote(str(path.with_name(f".{path.name}.stopped")))
+    settings = f"grep -hsv '^ *#' {active} {stopped}"
+    check = (
+        f"flag=$({settings} | grep -o -e '--listen-peer-urls=[^\"'\"'\"' ]*') || exit 255\n"
+        'found=$(grep -lszxF -e"$flag" /proc/[0-9]*/cmdline | cut -d / -f 3 | head -n 1)\n'
+        '[ -n "$found" ] && echo "$found"'
+    )
+    signals = {"kill": "KILL", "pause": "STOP", "resume": "CONT"}
+    commands = {
+        "check": check,
+        "stop": f"[ ! -e {active} ] || {{ mv {active} {stopped} && sleep 2; }}",
+        "start": f"[ -e {active} ] || mv {stopped} {active}",
+        **{action: f'kill -{name} "$({check})"' for action, name in signals.items()},
+    }
+    newest = "$(ls -t /var/log/pods/*_etcd-*/etcd/*.log | head -n 1)"
+    return Preset(
+        commands,
+        rights=f"test -w {quote(str(path.parent))} || {{ echo cannot move {active}; false; }}",
+        logs=f'tail -n {LOG_LINES} "{newest}"',
+        settings=settings,
     )
 
 

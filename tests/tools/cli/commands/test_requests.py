@@ -98,6 +98,7 @@ def test_command_has_the_parameters_and_defaults_of_its_method(name: str) -> Non
 
     own = {option.name for option in command.params[: command.own]}
     own -= {"user"}  # it goes to the method `authenticate`
+    own -= {"dry_run", "yes"}  # they concern the method `plan`
     given = command.make_context(name, [] if name == "add" else ["n1"]).params
 
     assert own == known.keys()

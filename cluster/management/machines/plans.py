@@ -1,0 +1,85 @@
+"""The command `plan`: the checks of an operation on a connected cluster, and its commands."""
+
+from __future__ import annotations
+
+from conclave.cluster.engine.external.engine import ConnectedEngine
+from conclave.cluster.engine.external.tracker import Tracker
+from conclave.cluster.engine.machines import scripts
+from conclave.cluster.management.commands import Commands
+from conclave.cluster.management.machines.starts import Starts
+from conclave.cluster.management.members.commands import MemberCommands
+from conclave.cluster.management.params import Plan
+from conclave.cluster.model.machine_plan import MachinePlan, PlannedStep
+
+
+class Plans:
+    """Registers the command."""
+
+    def __init__(
+        self,
+        commands: Commands,
+        engine: ConnectedEngine,
+        tracker: Tracker,
+        starts: Starts,
+        members: MemberCommands,
+    ) -> None:
+        self._commands = commands
+        self._engine = engine
+        self._tracker = tracker
+        self._starts = starts
+        self._members = members
+        commands.register(plan=self._plan)
+
+    async def _plan(self, params: Plan) -> MachinePlan:
+        await self._tracker.refresh()
+        steps: list[PlannedStep] = []
+        if params.command == "start":
+            names = [node.name for node in self._commands.select_nodes(params.nodes)]
+            for name in names:
+                if await self._starts.check(name):
+                    steps.append(self._running(name, "start"))
+        elif params.command == "replace":
+            names = await self._members.check_replace(params.nodes)
+            steps = [step for name in names for step in self._replacing(name)]
+        else:
+            names = list(self._engine.view.seen)
+            steps = self._restoring(names, params.command)
+        return {"command": params.command, "nodes": names, "steps": steps}
+
+    def _replacing(self, name: str) -> list[PlannedStep]:
+        member, _ = self._engine.view.seen.get(name, (None, None))
+        url, seed = self._engine.peer_url(name), "a log with only the learner's ID"
+        return [
+            *([_request(f"member remove {member.id:x}")] if member else []),
+            self._running(name, "stop"),
+            _request(f"member add {name} --learner --peer-urls={url}"),
+            self._on(name, *self._swapping(name, "replace", seed)),
+            self._running(name, "start"),
+            _request("member promote ID"),
+        ]
+
+    def _restoring(self, names: list[str], operation: str) -> list[PlannedStep]:
+        """A recovery stops the members first, so that their logs are final."""
+        texts = {name: self._swapping(name, operation, "its new store") for name in names}
+        stops = [self._running(name, "stop") for name in names]
+        sends = [self._on(name, texts[name][0]) for name in names]
+        return [
+            *([*stops, *sends] if operation == "recover" else [*sends, *stops]),
+            *(self._on(name, *texts[name][1:]) for name in names),
+            *(self._running(name, "start") for name in names),
+        ]
+
+    def _swapping(self, name: str, operation: str, store: str) -> list[str]:
+        directory = self._engine.control(name).machine.data_dir
+        return scripts.described(directory, f"{operation}-TIME", store)
+
+    def _running(self, name: str, action: str) -> PlannedStep:
+        return self._on(name, self._engine.control(name).machine.shown[action])
+
+    def _on(self, name: str, *commands: str) -> PlannedStep:
+        machine = self._engine.control(name).machine
+        return {"node": name, "via": machine.via, "sudo": machine.sudo, "commands": [*commands]}
+
+
+def _request(text: str) -> PlannedStep:
+    return {"node": None, "via": "", "sudo": False, "commands": [text]}

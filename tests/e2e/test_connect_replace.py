@@ -1,0 +1,129 @@
+"""`start` and `replace` on a connected cluster of real etcds."""
+
+import shutil
+
+import pytest
+
+from tests.support.connected import await_health
+from tests.support.etcd_choice import chosen_etcd
+from tests.support.home import at_home
+from tests.support.loopback_etcd import LoopbackEtcd
+
+pytestmark = pytest.mark.e2e
+
+
+@pytest.fixture
+def etcd(tmp_path):
+    with LoopbackEtcd(tmp_path / "it's etcd", program=chosen_etcd().path) as made:
+        made.put(20)
+        yield made
+
+
+@pytest.fixture
+def home(tmp_path):
+    (tmp_path / "home").mkdir()
+    with at_home(tmp_path / "home") as made:
+        yield made
+
+
+def test_member_is_started_and_replaced_after_a_plan(etcd, home):
+    keys, ids = etcd.keys("a"), etcd.member_ids()
+    etcd.run("b", "kill")
+    etcd.connect(home)
+
+    refused = home("replace", "a", "--yes")
+    assert "quorum would be at risk" in refused.stderr
+    assert "conclave start b" in refused.stderr
+    unasked = home("start", "b")
+    assert (unasked.returncode, etcd.pid("b")) == (2, 0)
+    assert "etcd-service' start" in unasked.stdout
+    home.done("start", "b", "--yes")
+    assert etcd.keys("b") == keys
+
+    etcd.lose_disk("a")
+    refused = home("start", "a", "--yes")
+    assert "its data is gone" in refused.stderr
+    assert "conclave replace a" in refused.stderr
+    assert f"member remove {ids['a']:x}" in home.done("replace", "a", "--dry-run")
+    assert (etcd.member_ids(), etcd.data_dir("a").exists()) == (ids, False)
+
+    home.done("replace", "a", "--yes")
+
+    assert etcd.keys("a") == keys
+    assert {name for name, each in etcd.member_ids().items() if each != ids[name]} == {"a"}
+    health = await_health(home, "healthy")
+    assert [each["name"] for each in health["members"]] == ["a", "b", "c"]
+    events = [each["type"] for each in home.client("prod").events() if each.get("node") == "a"]
+    assert events.index("member.added") < events.index("member.promoted")
+
+
+def test_damaged_store_fails_the_start_and_is_set_aside(etcd, home):
+    keys = etcd.keys("a")
+    etcd.connect(home)
+    etcd.run("c", "kill")
+    (database := etcd.data_dir("c") / "member/snap/db").write_bytes(b"damaged" * 9999)
+
+    failed = home("start", "c", "--yes")
+    assert "its log ends with" in failed.stderr
+    assert "failed to open database" in failed.stderr
+    home.client("prod").replace(["c"])
+    home.done("down")
+
+    assert etcd.keys("c") == keys
+    (old,) = etcd.data_dir("c").glob("set-aside/replace-*/member/snap/db")
+    assert old.read_bytes().startswith(b"damaged")
+    assert not database.read_bytes().startswith(b"damaged")
+
+
+@pytest.mark.long
+def test_member_that_has_founded_its_own_cluster_is_replaced(etcd, home):
+    keys = etcd.keys("a")
+    etcd.connect(home)
+    etcd.lose_disk("a")
+    etcd.run("a", "start")
+    etcd.await_service("a")
+    assert etcd.keys("a") == {}
+
+    home.done("replace", "a", "--yes")
+
+    assert etcd.keys("a") == keys
+    await_health(home, "healthy")
+
+
+@pytest.mark.long
+def test_running_members_are_replaced_one_after_the_other(etcd, home):
+    keys, ids = etcd.keys("a"), etcd.member_ids()
+    etcd.connect(home)
+    shutil.rmtree(etcd.data_dir("b"))  # its process goes on with the open files
+
+    home.done("replace", "all", "--yes")
+
+    assert all(etcd.keys(name) == keys for name in etcd.names)
+    assert not {*ids.values()} & {*etcd.member_ids().values()}
+    home.done("restart", "a", "--rolling")
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("key", "reason"),
+    [
+        ("other", "has the data of c"),
+        ("empty", "does not have its data"),
+        ("missing", "needs its 'data_dir'"),
+        ("check", "finds no process"),
+        ("away", "no response via ssh"),
+    ],
+)
+def test_wrong_target_file_is_refused_before_any_change(etcd, home, tmp_path, key, reason):
+    change = {
+        "other": {"data_dir": str(etcd.data_dir("c"))},
+        "empty": {"data_dir": str(tmp_path / "empty")},
+        "missing": {"data_dir": None},
+        "check": {"check": "false"},
+        "away": {"via": "ssh -F /dev/null -o ProxyCommand=false b"},
+    }[key]
+    ids, pid = etcd.member_ids(), etcd.pid("b")
+    etcd.connect(home, changes={"b": change})
+
+    assert reason in home("replace", "b", "--yes").stderr
+    assert (etcd.member_ids(), etcd.pid("b")) == (ids, pid)
