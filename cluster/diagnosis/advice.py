@@ -16,6 +16,18 @@ from conclave.cluster.model.diagnosis import Cause
 SLOWING: Final = ("disk", "cpu", "network")
 BETTER: Final = 4.0
 """A successor's syncs and responses take at most this fraction of the leader's: a quarter."""
+LATE_MS: Final = 20.0
+"""A leader whose requests wait less is not worth a transfer, which also delays them."""
+
+
+def late_leader(seen: Signals) -> SlowLeader | None:
+    """A suspicion for a diagnosis to confirm. The records of a remote member cannot tell a lack of
+    CPU time from a slow link to the observer."""
+    if (leader := seen.members.get(seen.leader or "")) is None or leader.stall_ms < LATE_MS:
+        return None
+    if not any(BETTER * each.stall_ms <= leader.stall_ms for each in seen.others(leader)):
+        return None
+    return SlowLeader(name=leader.name, finding=f"{leader.name} responds later than its followers")
 
 
 def with_successor(seen: Signals, findings: Sequence[Finding]) -> list[Finding]:
@@ -48,7 +60,7 @@ def _does_better(follower: Member, leader: Member, finding: Finding) -> bool:
         return not follower.is_held
     # On one busy machine, the leader waits most only because it has the most work.
     shares_cpus = bool(leader.processes and follower.processes)
-    return not shares_cpus and BETTER * follower.stall_ms <= finding.weight_ms
+    return not shares_cpus and max(LATE_MS, BETTER * follower.stall_ms) <= leader.stall_ms
 
 
 def with_causes(now: Situation, causes: Sequence[Cause]) -> Situation:

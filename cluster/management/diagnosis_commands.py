@@ -22,6 +22,7 @@ from conclave.cluster.settings.config import ClusterPaths
 from conclave.cluster.supervisor.health import of_members
 
 if TYPE_CHECKING:
+    from conclave.cluster.diagnosis.steps.situation import SlowLeader
     from conclave.cluster.engine.comparer import Comparer
     from conclave.cluster.measurement.access import Access
     from conclave.cluster.measurement.records.recorder import Recorder
@@ -77,6 +78,10 @@ class DiagnosisCommands:
                 causes += self._recorder.causes(health)
         return causes
 
+    def late_leader(self) -> SlowLeader | None:
+        """As `Recorder.late_leader`."""
+        return self._recorder.late_leader() if self._is_recording else None
+
     def explained(self, health: HealthDocument) -> HealthDocument:
         """Add `HealthDocument.causes`."""
         with _only_logged():
@@ -124,6 +129,7 @@ class DiagnosisCommands:
         )
 
     async def _recorded(self, since_s: float) -> Result:
+        from conclave.cluster.diagnosis.advice import advised
         from conclave.cluster.measurement.observed import ObservedMembers
         from conclave.cluster.measurement.records.incidents import recorded_diagnosis
 
@@ -132,6 +138,11 @@ class DiagnosisCommands:
         document = await asyncio.to_thread(
             recorded_diagnosis, self._paths, name, since_s, is_running=True
         )
+        for incident in (each for each in document["incidents"] or () if each["ended"] is None):
+            causes = advised(incident["causes"], self._supervisor.health.situation(), name)
+            present = {each["summary"]: each for each in causes}
+            incident["causes"] = causes
+            document["causes"] = [present.get(e["summary"], e) for e in document["causes"]]
         members = ObservedMembers(self._supervisor, self._access())
         with closing(members):
             await members.read_metrics()

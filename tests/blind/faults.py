@@ -69,23 +69,25 @@ def missing_for(method: str, benchmark: str) -> str:
 
 
 @contextmanager
-def _delay_syncs(at: Injection) -> Iterator[None]:
-    calls, delay_us = "fsync,fdatasync", round(at.fault.strength * 1000)
+def delayed_syncs(pid: int, delay_ms: float) -> Iterator[None]:
+    calls, delay_us = "fsync,fdatasync", round(delay_ms * 1000)
     options = f"-f -qq -o /dev/null -e trace={calls} -e inject={calls}:delay_exit={delay_us}"
-    with _program("strace", *options.split(), "-p", str(at.pid)) as tracer:
-        status, attached = Path(f"/proc/{at.pid}/status"), f"TracerPid:\t{tracer.pid}\n"
+    with _program("strace", *options.split(), "-p", str(pid)) as tracer:
+        status, attached = Path(f"/proc/{pid}/status"), f"TracerPid:\t{tracer.pid}\n"
         wait(lambda: attached in status.read_text() or tracer.poll(), "strace does not attach")
         yield
 
 
-def _stop_in_cycles(at: Injection) -> AbstractContextManager[None]:
-    stopped_s = at.fault.period_s * at.fault.strength / 100
+def stopped_in_cycles(
+    pid: int, period_s: float, stopped_percent: float
+) -> AbstractContextManager[None]:
+    stopped_s = period_s * stopped_percent / 100
 
     def cycle(stop: threading.Event) -> None:
         while not stop.is_set():
-            with _stop(at):
+            with _stop(pid):
                 stop.wait(stopped_s)
-            stop.wait(at.fault.period_s - stopped_s)
+            stop.wait(period_s - stopped_s)
 
     return running([cycle])
 
@@ -188,13 +190,13 @@ def _end(at: Injection, number: signal.Signals) -> Iterator[None]:
 
 
 @contextmanager
-def _stop(at: Injection) -> Iterator[None]:
+def _stop(pid: int) -> Iterator[None]:
     try:
-        os.kill(at.pid, signal.SIGSTOP)
+        os.kill(pid, signal.SIGSTOP)
         yield
     finally:
         with suppress(ProcessLookupError):
-            os.kill(at.pid, signal.SIGCONT)
+            os.kill(pid, signal.SIGCONT)
 
 
 @contextmanager
@@ -209,9 +211,9 @@ def _program(*command: str) -> Iterator[subprocess.Popen[bytes]]:
 
 
 INJECT: dict[str, Callable[[Injection], AbstractContextManager[None]]] = {
-    "strace": _delay_syncs,
+    "strace": lambda at: delayed_syncs(at.pid, at.fault.strength),
     "slow-fsync": lambda at: _inject(at, "slow", at.node, f"--fsync={at.fault.strength:g}ms"),
-    "stop-cycles": _stop_in_cycles,
+    "stop-cycles": lambda at: stopped_in_cycles(at.pid, at.fault.period_s, at.fault.strength),
     "cgroup": lambda at: cgroup.limited(at.pid, _cpu_limit(at)),
     "slow-cpu": lambda at: _inject(at, "slow", at.node, f"--cpu={_cpu_limit(at):g}%"),
     **dict.fromkeys(ON_HOSTS, _drop_packets),
@@ -223,5 +225,5 @@ INJECT: dict[str, Callable[[Injection], AbstractContextManager[None]]] = {
     **dict.fromkeys(METHODS["space"], _fill),
     "kill": lambda at: _end(at, signal.SIGKILL),
     "terminate": lambda at: _end(at, signal.SIGTERM),
-    "stop": _stop,
+    "stop": lambda at: _stop(at.pid),
 }

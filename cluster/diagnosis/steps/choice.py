@@ -65,7 +65,7 @@ def _permitted(step: Step, now: Situation) -> Step:
 def _starts(now: Situation) -> Iterator[Step]:
     for member in now.members:
         if member.condition in ("down", "unseen"):
-            unseen = "it is not known whether its process runs" * (member.condition == "unseen")
+            unseen = "it is not seen to have exited" * (member.condition == "unseen")
             yield Step(
                 action="start",
                 node=member.name,

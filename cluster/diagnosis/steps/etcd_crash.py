@@ -8,7 +8,8 @@ from typing import Final
 
 LOG_LINES: Final = 600
 """After a fault in a memory map, etcd prints the stacks of all goroutines."""
-STARTED: Final = '"msg":"Running: "'
+AT_WORK: Final = re.compile(r'"level":"(?:debug|info|warn|error)"')
+"""A crash before such a line is that of an earlier process."""
 CRASH: Final = re.compile(r'"level":"(?:fatal|panic)"|\bpanic: |\bfatal error: ')
 LINES_MAX: Final = 16
 """The message, and the top of its stack. Other goroutines follow, and may be in any code."""
@@ -30,7 +31,7 @@ REASON: Final = re.compile(r'"error":"([^"]+)"|"msg":"([^"]+)"(?!.*"error":)|\bp
 
 def store_fault(log: Sequence[str]) -> str:
     """What the last process has reported about its store; "" = it has not crashed because of it."""
-    begin = max((at for at, line in enumerate(log) if STARTED in line), default=0)
+    begin = max((at for at, line in enumerate(log) if AT_WORK.search(line)), default=0)
     first = next((at for at in range(begin, len(log)) if CRASH.search(log[at])), None)
     if first is None:
         return ""

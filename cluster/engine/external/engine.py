@@ -28,6 +28,7 @@ from conclave.cluster.faults.fault import InjectedFault
 from conclave.cluster.model import external
 from conclave.cluster.model.errors import BadRequest, ClusterError, Conflict
 from conclave.cluster.model.external import Kind
+from conclave.cluster.model.state import State
 from conclave.cluster.observe.login import TIMEOUT_S
 from conclave.cluster.process.attendant import Outside, OutsideOrder
 from conclave.cluster.process.zygote import ForkedChild
@@ -38,7 +39,6 @@ from conclave.cluster.supervisor.table import Node
 
 if TYPE_CHECKING:
     from conclave.cluster.engine.machines.control import Control
-    from conclave.cluster.engine.machines.probe import Probe
 
 WITH_TOKEN: Final = frozenset(
     {"token", "kv.restore", "snapshot.save", "compact", "alarm.list", "alarm.disarm"}
@@ -187,9 +187,16 @@ class ConnectedEngine(ExternalEngine[ExternalCluster]):
         machine, log = self._secrets.machines[name], self._paths.log(name)
         return Control(name, machine, log, self._secrets.password, self.check_hint)
 
-    async def probe_member(self, name: str) -> Probe:
-        """Run read-only commands on the machine of a member. Raises like `control`."""
-        return await self.control(name).probe()
+    async def inspect(self, node: Node) -> None:
+        """Its log counts only after a start has failed. A member that crashes at work may start."""
+        control = self.control(node.name)
+        found = await control.probe()
+        fault = f"{control.machine.data_dir} has none" * (not found.has_store)
+        if found.is_reachable and found.has_store and node.failures:
+            fault = await control.store_fault()
+        if node.state is not State.RUNNING:
+            node.is_absent = found.is_reachable and not found.is_running
+            node.store_fault = fault * found.is_reachable
 
     def peer_url(self, name: str) -> str:
         """That of the member that it replaces. Raises like `control`."""

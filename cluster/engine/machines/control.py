@@ -17,6 +17,7 @@ from pathlib import Path
 from tempfile import TemporaryFile
 from typing import IO, Any, Final
 
+from conclave.cluster.diagnosis.steps.etcd_crash import store_fault
 from conclave.cluster.engine.machines import scripts
 from conclave.cluster.engine.machines.machine import Machine
 from conclave.cluster.engine.machines.probe import Probe, parse
@@ -104,6 +105,13 @@ class Control:
             with suppress(CommandFailed):
                 lines = _around_failure(plain_lines(await self._run(text)))
         return [masked(each, self._password)[:LINE_LENGTH_MAX] for each in lines]
+
+    async def store_fault(self) -> str:
+        """What the member's log says against its store; "" = nothing, or there is no log."""
+        if text := self.machine.commands.get("logs"):
+            with suppress(CommandFailed):
+                return masked(store_fault(plain_lines(await self._run(text))), self._password)
+        return ""
 
     async def send(self, store: Path) -> None:
         """Copy a local directory `member` beside the machine's own."""

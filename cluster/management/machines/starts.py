@@ -77,6 +77,7 @@ class Starts:
             try:
                 if not await self.check(node.name):
                     return False
+                node.failures += 1  # until it responds
                 await self.launch(node.name)
                 if params.wait:
                     await self.await_service(node.name, lacks_quorum=lacks_quorum)

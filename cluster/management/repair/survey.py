@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final
 
 from conclave.cluster.diagnosis.advice import with_causes
-from conclave.cluster.diagnosis.steps.choice import OF_SPACE, Step, next_steps
+from conclave.cluster.diagnosis.steps.choice import Step, next_steps
 from conclave.cluster.diagnosis.steps.situation import Situation
 from conclave.cluster.engine.own import Engine
 from conclave.cluster.management.diagnosis_commands import DiagnosisCommands
@@ -70,7 +70,8 @@ class Survey:
         """What the supervisor already knows. It sends no request."""
         health = self._supervisor.health
         recorded = self._diagnosis.causes(health.look())
-        return Look.at(health.situation(), [each for each in recorded if each["cause"] != "space"])
+        now = replace(health.situation(), slow_leader=self._diagnosis.late_leader())
+        return Look.at(now, [each for each in recorded if each["cause"] != "space"])
 
     async def look(self, may_perform: Callable[[Step], bool], *, is_thorough: bool = False) -> Look:
         """The next steps, on fresh evidence.
@@ -87,13 +88,11 @@ class Survey:
             return replace(self._supervisor.health.situation(), verified=verified)
 
         found = Look.at(situation())
-        # The sizes alone decide a defragmentation, but not a compaction.
         if any(not each.obstacle and may_perform(each) for each in found.steps):
             return found
-        is_open = not found.steps or any(each.action in OF_SPACE for each in found.steps)
         is_unwell = any(each.condition != "healthy" for each in found.situation.members)
         is_suspect = is_thorough or is_unwell or not found.situation.serves
-        if not ((is_open and is_suspect) or self._has_other_steps(found)):
+        if not ((is_suspect and not found.steps) or self._has_other_steps(found)):
             return found
         report("diagnosing", 0)
         await self._engine.await_login("diagnose")
@@ -115,7 +114,8 @@ class Survey:
         """A new member copies one member's data, and so makes it that of the majority. Hashes cost
         a scan, so they are taken only for a step that depends on them."""
         now = self._supervisor.health.situation()
-        if not any(each.action in ("replace", "disarm") for each in next_steps(now)):
+        replaces = any(each.action == "replace" and not each.obstacle for each in next_steps(now))
+        if not (replaces or (now.has_corrupt_alarm and all(each.serves for each in now.members))):
             return frozenset()
         report("comparing the members", 0)
         if self._comparer is not None:

@@ -42,8 +42,11 @@ FLICKER_S: Final = 4.0
 """A slow leader that is not seen for less than this is still the same problem."""
 TRANSFER_PAUSE_S: Final = 300.0
 """No transfer follows another within this time, whoever has made it."""
-LOOK_PAUSES_S: Final = (5.0, 600.0)
-"""The first and the longest pause after a look that has found nothing to perform."""
+FIRST_PAUSE_S: Final = 5.0
+"""After a look that has found nothing to perform. Each further pause is twice as long."""
+URGENT_PAUSE_S_MAX: Final = 30.0
+PAUSE_S_MAX: Final = 300.0
+"""For a slow leader or a nearly full database, whose looks cost the members a diagnosis."""
 ALERT_S: Final = 30.0
 """An obstacle that lasts for this long needs a person."""
 SPACE, LEADERSHIP, QUORUM = "the space", "the leadership", "the quorum"
@@ -153,7 +156,7 @@ class Unattended:
                         await self._turn()
                 except Exception:
                     traceback.print_exc()
-                    await asyncio.sleep(LOOK_PAUSES_S[0])
+                    await asyncio.sleep(FIRST_PAUSE_S)
         finally:
             self._problems = {}
 
@@ -185,7 +188,8 @@ class Unattended:
         now_s = time.monotonic()
         for step in reversed([*filter(self._concerns_supervisor, glance.steps)]):
             problem = self._problems.setdefault(problem_of(step), Problem(now_s, now_s, step))
-            if (step.id, step.obstacle) != (problem.step.id, problem.step.obstacle):
+            is_other = (step.id, step.obstacle) != (problem.step.id, problem.step.obstacle)
+            if is_other and not step.obstacle:
                 problem.pause_s = 0.0
             problem.seen_s, problem.step = now_s, step
         # A member that is starting may be about to fail again.
@@ -205,7 +209,7 @@ class Unattended:
         if step.action == "transfer":
             is_recent = time.monotonic() - self._transferred_s < TRANSFER_PAUSE_S
             has_faults = bool(self._supervisor.faults.documents())
-            return not (is_recent or has_faults or step.obstacle)
+            return not (is_recent or has_faults)
         return not step.is_intended
 
     def _has_waited(self, step: Step) -> bool:
@@ -252,11 +256,11 @@ class Unattended:
         for key, problem in self._problems.items():
             if not self._is_due(problem):
                 continue
-            first_s, longest_s = LOOK_PAUSES_S
-            problem.looked_s, problem.pause_s = (
-                now_s,
-                min(2 * problem.pause_s or first_s, longest_s),
-            )
+            has_alarm = look.situation.space is not None and look.situation.space.has_alarm
+            can_wait = key == LEADERSHIP or (key == SPACE and not has_alarm)
+            longest_s = PAUSE_S_MAX if can_wait else URGENT_PAUSE_S_MAX
+            problem.looked_s = now_s
+            problem.pause_s = min(2 * problem.pause_s or FIRST_PAUSE_S, longest_s)
             step = steps.get(key)
             reason = (step.obstacle or self._reservation(step)) if step else ""
             if step is None or not reason or (key == LEADERSHIP and step.obstacle):

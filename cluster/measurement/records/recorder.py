@@ -6,7 +6,7 @@ import time
 from dataclasses import dataclass
 from typing import Final
 
-from conclave.cluster.diagnosis.advice import advised
+from conclave.cluster.diagnosis.advice import advised, late_leader
 from conclave.cluster.diagnosis.hindsight import (
     SETTLE_S,
     Hindsight,
@@ -17,6 +17,8 @@ from conclave.cluster.diagnosis.hindsight import (
 from conclave.cluster.diagnosis.incident import Timeline
 from conclave.cluster.diagnosis.rules import diagnose
 from conclave.cluster.diagnosis.sample import Measurements, Sample
+from conclave.cluster.diagnosis.signals import Signals
+from conclave.cluster.diagnosis.steps.situation import SlowLeader
 from conclave.cluster.measurement.records.incident_file import append_record, record_of
 from conclave.cluster.measurement.records.passive import Sampler
 from conclave.cluster.model.diagnosis import Cause
@@ -95,6 +97,10 @@ class Recorder:
         if self._present is None:
             self._present = decided(diagnose(self._recent(PRESENT_S)).causes)
         return self._advised(self._present, health)
+
+    def late_leader(self) -> SlowLeader | None:
+        """As `advice.late_leader`. A connected member responds only twice a second."""
+        return late_leader(Signals(self._recent(2 * PRESENT_S)))
 
     def explain(self, health: HealthDocument) -> list[Cause]:
         """As `causes`, for a health that is not healthy. Its cause may have just begun."""
