@@ -116,7 +116,7 @@ test-languages: compile
 ##@ Search for bugs in conclave
 .PHONY: sim sim-coverage sim-determinism sim-mutants
 .PHONY: differential drills busy-kills operations operations-connected operations-backups
-.PHONY: recoveries stalls blind-test fuzz
+.PHONY: recoveries stalls blind-test repair-test fuzz
 
 # The argument is the default number of seeds.
 SEED_RANGE = --seeds $(or $(SEEDS),$1) --first $(or $(FIRST),0)
@@ -187,6 +187,11 @@ blind-test: compile
 	$(MODULE) tests.blind $(GROUP:%=--group %) $(SEED:%=--seed %) $(SEEDS:%=--seeds %) \
 		$(FIRST:%=--first %) $(METHOD:%=--method %) $(ETCD:%=--etcd %) \
 		$(BENCHMARK:%=--benchmark %) $(KEEP:%=--keep %) $(REPLAY:%=--replay %)
+
+## repair-test: Check --auto-repair on 100 real faults [SEED SEEDS FIRST JOBS HEALTHY]
+repair-test: compile etcd
+	$(MODULE) tests.repairs --etcd $(SLOW_ETCD) --jobs $(JOBS) $(SEED:%=--seed %) \
+		$(SEEDS:%=--seeds %) $(FIRST:%=--first %) $(BEYOND:%=--beyond) $(HEALTHY:%=--healthy %)
 
 ## fuzz: Give each decoder random input [TARGET SECONDS]
 fuzz: .venv/installed

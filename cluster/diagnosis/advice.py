@@ -22,8 +22,8 @@ LATE_MS: Final = 20.0
 
 def late_leader(seen: Signals) -> SlowLeader | None:
     """A suspicion for a diagnosis to confirm. The records of a remote member cannot tell a lack of
-    CPU time from a slow link to the observer."""
-    if (leader := seen.members.get(seen.leader or "")) is None or leader.stall_ms < LATE_MS:
+    CPU time from a slow link to the observer, and their few responses scatter widely."""
+    if (leader := seen.members.get(seen.leader or "")) is None or leader.stall_ms < LATE_MS / 2:
         return None
     if not any(BETTER * each.stall_ms <= leader.stall_ms for each in seen.others(leader)):
         return None
@@ -40,7 +40,8 @@ def with_successor(seen: Signals, findings: Sequence[Finding]) -> list[Finding]:
         able = [
             each
             for each in seen.others(leader)
-            if not found_at(findings, each.name, *SLOWING, "down", "load")
+            if not any(other.node == each.name for other in findings)
+            if not found_at(findings, None, finding.cause)
             if not each.last.is_learner and _does_better(each, leader, finding)
         ]
         best = min(able, key=lambda each: each.syncs.mean_ms + each.stall_ms, default=None)

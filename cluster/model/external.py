@@ -48,6 +48,7 @@ NOT_ON_TARGETS: Final[Mapping[str, str]] = {
         ("replace", "recover", "snapshot.restore", "plan"), "that needs a connected cluster"
     ),
     "authenticate": "the target file names the user",
+    **dict.fromkeys(("repair", "repair.pause", "repair.resume"), "a drill undoes its own faults"),
     "slow": "the target has no command for this fault",
     "failpoint": "failpoints are not supported on a target",
     "link": "a target's member can only be isolated from all other members; use 'partition'",

@@ -134,6 +134,12 @@ groups:
         annotations:
           summary: "{{ $labels.node }} has used more than 80% of its storage quota."
           next: conclave health
+      - alert: ConclaveRepairAbandoned
+        expr: conclave_health_warning{code="repair-abandoned"} == 1
+        labels: { severity: critical }
+        annotations:
+          summary: The automatic repair has given up, and the cluster needs a person.
+          next: conclave health
       - alert: ConclaveMixedVersions
         expr: conclave_health_warning{code="mixed-versions"} == 1
         for: 30m

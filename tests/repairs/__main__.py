@@ -34,7 +34,7 @@ def main() -> int:
     with ProcessPoolExecutor(len(cases) if chosen.healthy else chosen.jobs) as pool:
         for result in pool.map(run, cases):
             results.append(result)
-            is_shown = chosen.seed or result.harms or result.seconds is None
+            is_shown = chosen.seed or result.harms
             print(result, *map(event_line, result.events if is_shown else ()), sep="\n", flush=True)
     ended = sum(each.seconds is not None for each in results)
     harmed = sum(bool(each.harms) for each in results)

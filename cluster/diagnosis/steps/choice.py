@@ -21,8 +21,10 @@ from conclave.cluster.model.repair import Action
 from conclave.wording import listed
 
 OF_SPACE: Final[frozenset[Action]] = frozenset({"compact", "defrag", "disarm", "enlarge"})
-OBSERVED: Final = "the cluster is connected only for observation"
+FOR_A_PERSON: Final[frozenset[Action]] = frozenset({"recover", "enlarge", "examine"})
+OBSERVED: Final = "the cluster was connected without --allow-maintenance"
 NOT_SERVING: Final = "the cluster does not serve"
+NO_SUCCESSOR: Final = "no healthy follower is seen to do better"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -58,8 +60,9 @@ def next_steps(now: Situation) -> list[Step]:
 
 def _permitted(step: Step, now: Situation) -> Step:
     """A start only helps an unfinished operation. Any other step waits for its end."""
-    general = OBSERVED * (not now.allows_maintenance) or now.unfinished * (step.action != "start")
-    return replace(step, obstacle=step.obstacle or general)
+    if not now.allows_maintenance and step.action not in FOR_A_PERSON:
+        return replace(step, obstacle=OBSERVED)
+    return replace(step, obstacle=step.obstacle or now.unfinished * (step.action != "start"))
 
 
 def _starts(now: Situation) -> Iterator[Step]:
@@ -164,7 +167,7 @@ def _transfer(now: Situation) -> Iterator[Step]:
         action="transfer",
         node=leader.name,
         finding=leader.finding,
-        obstacle="" if is_able else "no healthy follower is seen to do better",
+        obstacle=NOT_SERVING * (not now.serves) or NO_SUCCESSOR * (not is_able),
         successor=leader.successor if is_able else None,
     )
 

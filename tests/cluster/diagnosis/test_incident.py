@@ -209,7 +209,7 @@ def test_member_is_absent_only_while_its_incident_lasts(presence, back, until, t
 
     (cause,) = hindsight.causes("c")
     assert cause["summary"] == f"n1: it {tense} {presence}"
-    assert cause["next"].startswith(("conclave start", "conclave resume")) is (tense == "is")
+    assert cause["next"].startswith("conclave resume") is ((tense, presence) == ("is", "paused"))
 
 
 @pytest.mark.parametrize(("until", "tense"), [(45, "is"), (60, "was")])
@@ -220,7 +220,7 @@ def test_database_is_full_only_while_its_incident_lasts(until, tense):
     (cause,) = judged(rows, until, lambda at: full if 10 <= at < 50 else {}).causes("c")
 
     assert cause["summary"] == f"the database {tense} full"
-    assert ("compact" in cause["next"]) is (tense == "is")
+    assert "compact" not in cause["next"]  # only the present situation has steps
 
 
 @pytest.mark.parametrize("until", [40, 100])

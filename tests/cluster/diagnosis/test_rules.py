@@ -6,6 +6,7 @@ from typing import get_args
 import pytest
 from msgspec.structs import replace
 
+from conclave.cluster.diagnosis.advice import advised
 from conclave.cluster.diagnosis.reasons import lasting
 from conclave.cluster.diagnosis.rules import diagnose
 from conclave.cluster.diagnosis.sample import (
@@ -18,6 +19,7 @@ from conclave.cluster.diagnosis.sample import (
     Process,
     Sample,
 )
+from conclave.cluster.diagnosis.steps.situation import Member, Situation, Space
 from conclave.cluster.management.methods import refused_in
 from conclave.cluster.model.document import ReasonCode
 from conclave.cluster.model.external import Kind
@@ -65,6 +67,11 @@ def samples(count=10, *, size=3, leader="n1", term=2, everyone={}, **changes):  
         name: MemberSample(**{**CALM, **everyone, **changes.get(name, {})}) for name in names
     }
     return [Sample(at=0, seconds=1, leader=leader, term=term, members=members)] * count
+
+
+def situation(**facts):
+    members = [Member(name=name) for name in ("n1", "n2", "n3")]
+    return Situation(members=members, leader="n1", **facts)
 
 
 def causes(found, **more):
@@ -252,10 +259,17 @@ def test_busy_machine_with_fast_members_may_still_delay_its_clients():
 
 
 def test_slow_leader_is_told_to_hand_over_in_its_own_cluster():
-    (cause,) = causes(UNWELL["disk n1 slow"][0])
+    (cause,) = advised(causes(UNWELL["disk n1 slow"][0]), situation(), "demo")
 
     assert cause["text"].startswith("Syncs take 183 ms (n2 and n3: up to 2.0 ms).")
-    assert cause["next"].endswith("conclave transfer -c demo")
+    assert cause["next"].endswith("conclave transfer n2 -c demo")
+
+
+@pytest.mark.parametrize("name", UNWELL)
+def test_only_a_leader_with_its_own_slow_disk_or_cpu_gets_a_successor(name):
+    successors = [each["details"].get("successor") for each in causes(UNWELL[name][0])]
+
+    assert not any(successors) or name.split()[:2] in (["disk", "n1"], ["cpu", "n1"])
 
 
 def test_load_names_the_request_and_its_client():
@@ -305,9 +319,10 @@ def test_step_for_space_discards_nothing_in_vain(member, is_past, steps, is_exte
     live = member.get("in_use_bytes", MIB)
     keyspace = Keyspace(keys=1, bytes=live, prefixes={"/only": live})
 
-    (cause,) = causes(
-        samples(everyone=member), keyspace=keyspace, is_external=is_external, is_past=is_past
-    )
+    found = causes(samples(everyone=member), keyspace=keyspace, is_past=is_past)
+    now = situation(space=Space(finding="", has_alarm=True), allows_maintenance=not is_external)
+
+    (cause,) = found if is_past else advised(found, now, "demo")
 
     named = re.findall("quota|disarm|delete|compact|defrag", cause["next"])
     assert " ".join(dict.fromkeys(named)) == steps

@@ -8,7 +8,7 @@ import yaml
 
 from conclave.cluster.management.methods import METHODS, permitted_hint, refused_in
 from conclave.cluster.model.external import Kind, not_permitted
-from conclave.cluster.model.hints import FREE_SPACE_HINT, LARGER_QUOTA, free_space_hint
+from conclave.cluster.model.hints import FREE_SPACE_HINT, LARGER_QUOTA
 
 ROOT = Path(__file__).parents[3]
 
@@ -24,6 +24,7 @@ def test_local_cluster_has_all_methods():
 def test_permission_for_maintenance_adds_only_maintenance():
     added = {"compact", "defrag", "alarm.disarm", "transfer", "restart", "kv.restore"}
     added |= {"start", "replace", "recover", "snapshot.restore", "plan"}
+    added |= {"repair.pause", "repair.resume"}
 
     assert permitted(Kind.MAINTAINED) ^ permitted(Kind.OBSERVED) == added
 
@@ -41,7 +42,6 @@ def test_each_refusal_names_a_next_step(kind):
         ("conclave start n1, or conclave resume paused", ["start", "resume"], ["resume"]),
         (FREE_SPACE_HINT, ["compact", "defrag", "alarm.disarm"], []),
         (LARGER_QUOTA, ["reconfigure"], ["reconfigure"]),
-        (free_space_hint(allows_maintenance=False), [], []),
     ],
 )
 def test_refused_commands_are_found_in_a_hint(hint, observed, maintained):

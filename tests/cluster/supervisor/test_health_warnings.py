@@ -12,6 +12,7 @@ from conclave.cluster.supervisor.health_warnings import (
     Disk,
     Outlook,
     expired,
+    nearly_full,
     strictly,
     warnings_of,
 )
@@ -21,12 +22,11 @@ from tests.support.status_document import health_document, status_document
 
 MIB, GIB, TIB = 1 << 20, 1 << 30, 1 << 40
 NOW = datetime(2030, 1, 1, tzinfo=UTC)
-DEFRAG = "conclave defrag running"
 DISK = Disk(path="/my data", nodes=("n1", "n2"), total_bytes=100 * GIB, free_bytes=3 * GIB)
 
 
-def found(name="default", **facts):
-    return warnings_of(Outlook(name=name, now_s=NOW.timestamp(), **facts))
+def found(**facts):
+    return warnings_of(Outlook(now_s=NOW.timestamp(), **facts))
 
 
 def expiry(life_days, left_days, path=""):
@@ -67,28 +67,23 @@ def test_disk_is_low_without_inodes(total, free, is_low):
 
 
 @pytest.mark.parametrize(
-    ("sizes", "facts", "hint"),
+    ("sizes", "contents"),
     [
-        ((79, 79, 100), {}, None),
-        ((900, 900, 0), {}, None),
-        ((0, 0, 100), {}, None),
-        ((80, 20, 100), {}, DEFRAG),
-        ((80, 20, 100), {"name": "a"}, f"{DEFRAG} -c a"),
-        ((80, 0, 100), {}, "conclave up --rolling --quota-backend-bytes 200MiB, or conclave comp"),
-        (
-            (2_000, 1_900, 2_048),
-            {"name": "a"},
-            "conclave up --rolling --quota-backend-bytes 4GiB -c a, or conclave compact -c a && "
-            f"{DEFRAG} -c a  # compact discards old revisions",
-        ),
-        ((90, 90, 100), {"is_external": True}, "raise --quota-backend-bytes on each member, or co"),
-        ((90, 20, 100), {"is_external": True, "allows_maintenance": False}, "defragment, as in"),
+        ((79, 79, 100), None),
+        ((900, 900, 0), None),
+        ((0, 0, 100), None),
+        ((80, 20, 100), "fragmentation"),
+        ((80, 0, 100), "unknown"),
+        ((2_000, 1_900, 2_048), "unknown"),
     ],
 )
-def test_quota_hint_depends_on_what_helps(sizes, facts, hint):
-    warnings = found(databases=[Database("n1", *(each * MIB for each in sizes))], **facts)
+def test_sizes_show_only_free_pages_of_a_nearly_full_database(sizes, contents):
+    databases = [Database("n1", *(each * MIB for each in sizes))]
 
-    assert [each["hint"].startswith(hint) for each in warnings] == [True] * bool(hint)
+    space = nearly_full(Outlook(now_s=0.0, databases=databases))
+
+    assert (space and space.contents) == contents
+    assert len(found(databases=databases)) == bool(contents)
 
 
 def test_quota_names_only_the_fullest_database():

@@ -143,10 +143,12 @@ def test_status_lines_corrupt_node_with_the_way_out() -> None:
 def test_status_lines_full_store_with_the_way_out() -> None:
     """Once: the alarm shows at every node."""
     full = [node_document(name, faults=["alarm", "nospace"]) for name in ("n1", "n2", "n3")]
-    lines = status_lines(status_document(*full))
+    status, hint = status_document(*full), "conclave defrag running && conclave alarm disarm"
+    status["health"]["reasons"] = [{"member": None, "code": "alarm", "text": "", "hint": hint}]
+    lines = status_lines(status)
 
     assert [line for line in lines if "the database quota is exceeded" in line] == lines[-1:]
-    assert "conclave defrag running && conclave alarm disarm" in lines[-1]
+    assert hint in lines[-1]
     assert "full" not in "\n".join(status_lines(status_document()))
 
 
