@@ -1,6 +1,7 @@
 """`conclave repair` and `--auto-repair`. `tests/repairs` has the faults that are drawn."""
 
 import os
+import shutil
 import signal
 import time
 from pathlib import Path
@@ -178,12 +179,11 @@ def test_pause_outlasts_the_supervisor(home):
 @LONG
 @pytest.mark.timeout(400)
 def test_supervisor_gives_up_and_keeps_a_store_that_is_not_the_cause(home, tmp_path):
-    program, broken = tmp_path / "etcd", tmp_path / "broken"
-    program.write_text(f'#!/bin/sh\n[ ! -e {broken} ] && exec {chosen_etcd().path} "$@"\n')
-    program.chmod(0o755)
+    shutil.copy(chosen_etcd().path, program := tmp_path / "etcd")
     client = up(home, *ENGINES["etcd"], f"--etcd={program}", "--auto-repair")
     node = client.node("n2")
-    broken.touch()
+    program.rename(working := tmp_path / "working")
+    shutil.copy("/bin/false", program)
     crash(client, "n2")
 
     client.wait("event repair.abandoned", timeout_ms=300_000)
@@ -191,7 +191,7 @@ def test_supervisor_gives_up_and_keeps_a_store_that_is_not_the_cause(home, tmp_p
     assert [each["action"] for each in events(client, "repair.started")] == ["start"] * 5
     assert 'conclave_health_warning{code="repair-abandoned",member="n2"} 1' in client.metrics()
 
-    broken.unlink()
+    working.replace(program)
     home.done("repair", "--resume")
     client.wait("healthy")
     assert client.node("n2")["id"] == node["id"]
