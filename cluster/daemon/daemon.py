@@ -47,6 +47,7 @@ from conclave.cluster.management.data.alarm_commands import AlarmCommands
 from conclave.cluster.management.data.backup_schedule import BackupSchedule
 from conclave.cluster.management.data.disk_loss import DiskLoss
 from conclave.cluster.management.data.key_commands import KeyCommands
+from conclave.cluster.management.data.placement import NodePlacement
 from conclave.cluster.management.data.recovery_commands import RecoveryCommands
 from conclave.cluster.management.data.replacement import Replacement
 from conclave.cluster.management.data.revision_recorder import RevisionRecorder
@@ -243,7 +244,12 @@ class Daemon:
         self._member_commands = MemberCommands(
             self._commands, self._registry, requests, controller, turns, self._comparer
         )
-        replacement = Replacement(self._commands, self._registry, paths, turns)
+        placement = (
+            connected.placement(self._registry, paths)
+            if connected
+            else NodePlacement(self.supervisor, self._registry, paths)
+        )
+        replacement = Replacement(self._commands, placement, paths, turns)
         worker = Worker(
             self._forker.fork, paths.supervisor_log, self._job_access, caller_interrupts
         )
@@ -852,7 +858,8 @@ def _run_locked(
     try:
         roll_back(paths)
         old_forms.convert_restore(paths)
-        intent.resume(paths)
+        if not wanted.target:  # its stores are on other machines
+            intent.resume(paths)
         changes = Changes(paths)
         with _reading_snapshot(progress):
             config, identity, new_base = _resolve_config(wanted, paths, changes)

@@ -47,6 +47,12 @@ class Etcd(NamedTuple):
     release: Release
 
 
+def minor_of(version: str) -> tuple[int, ...]:
+    """(3, 5) for "3.5.21"; () = it is not a version."""
+    found = re.match(r"(\d{1,6})\.(\d{1,6})", version, re.ASCII)
+    return tuple(map(int, found.groups())) if found else ()
+
+
 def find_etcd(wanted: str) -> Etcd:
     """Choose and check an etcd. `wanted` is its path; "" = search for one.
 

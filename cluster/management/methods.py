@@ -78,7 +78,7 @@ SECTIONS: Mapping[str, Mapping[str, Method]] = {
         "save": Method(LOCAL, params.Save, "name ms"),
         "restore": Method(LOCAL, params.Restore, "name ms restarted"),
         "recover": Method(REPAIRS, data.Recover, recovery.Recovery),
-        "install": Method(LOCAL, data.Install, recovery.Replaced),
+        "install": Method(REPAIRS, data.Install, recovery.Replaced),
         "compact": Method(MAINTENANCE, data.Compact, "revision"),
         "alarm.list": Method(
             ALL, Params, "alarms", "Return the active alarms, with their members."

@@ -30,9 +30,8 @@ class Kind(Flag):
 
 
 MEMBERS: Final = "conclave does not manage the members of an external etcd"
-DATA: Final = "conclave does not manage the data of an external etcd"
+DATA: Final = "an external etcd has no saved states"
 RECONFIGURATION: Final = "follow 'Runtime reconfiguration' in etcd's operations guide"
-RECOVERY: Final = "follow 'Disaster recovery' in etcd's operations guide (etcdutl snapshot restore)"
 PROCEDURES: Final[Mapping[str, tuple[str, str]]] = {
     **{
         verb: (MEMBERS, f"{RECONFIGURATION} (etcdctl member {verb})")
@@ -40,12 +39,13 @@ PROCEDURES: Final[Mapping[str, tuple[str, str]]] = {
     },
     "reconfigure": (MEMBERS, "change their flags, then conclave restart all --rolling"),
     "save": (DATA, "conclave snapshot save FILE"),
-    **dict.fromkeys(("restore", "install"), (DATA, "conclave snapshot restore FILE")),
+    "restore": (DATA, "conclave snapshot restore FILE"),
 }
 """Commands that a connected cluster never permits, each with the reason and a hint."""
 NOT_ON_TARGETS: Final[Mapping[str, str]] = {
     **dict.fromkeys(
-        ("replace", "recover", "snapshot.restore", "plan"), "that needs a connected cluster"
+        ("replace", "recover", "snapshot.restore", "install", "plan"),
+        "that needs a connected cluster",
     ),
     "authenticate": "the target file names the user",
     "slow": "the target has no command for this fault",

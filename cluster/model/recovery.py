@@ -46,7 +46,7 @@ class RecoveryPlan(TypedDict):
     survivor: str | None
     """The node whose data a recovery keeps; null = none is needed, or no node has data."""
     why: str
-    """The reason for that choice."""
+    """The reason for that choice, or why none can be made although nodes have data."""
     warnings: list[str]
     """The data that may be lost, and other consequences."""
     instead: list[str]
@@ -68,9 +68,11 @@ class Replaced(TypedDict):
     """The revision at which the cluster continues; null = `revision`."""
     nodes: list[str]
     set_aside: str
-    """The directory with the old stores."""
+    """The directory with the old stores. On a connected cluster, it is on each machine, and begins
+    with `DATA_DIR`."""
     undo: str
-    """The command that brings their data back; "" = none of them was readable."""
+    """The command that brings their data back; "" = none of them was readable, or they are on other
+    machines."""
     warnings: list[str]
     restarted: list[str]
     """The services that were restarted because they cache the data."""
@@ -92,14 +94,24 @@ def check_plan(made: RecoveryPlan) -> None:
 
     Raises:
         Degraded: no node has data.
-        Conflict: other commands bring the quorum back.
+        Conflict: other commands bring the quorum back, or the survivors differ.
     """
     hint, data = ", then ".join(made["instead"]), {"plan": made}
+    if made["needed"] and made["survivor"] is None and made["why"]:
+        raise Conflict(f"cannot choose a survivor: {made['why']}", hint=hint, data=data)
     if made["needed"] and made["survivor"] is None:
         text = "no node has readable data of this cluster, so it needs a restore"
         raise Degraded(text, hint=hint, data=data)
     if not made["needed"] and not made["serving"] and hint:
         raise Conflict("no recovery is needed, and nothing was changed", hint=hint, data=data)
+
+
+def has_done(earlier: Replaced, sha256: str, bump: Bump) -> bool:
+    """Whether an operation has done what the restore of a snapshot would do. A user repeats an
+    interrupted command, and a second restore would set the restored data aside as the old."""
+    jump = (earlier["bumped_to"] or earlier["revision"]) - earlier["revision"]
+    jump_min = 1 if bump == "auto" else bump
+    return earlier["sha256"] == sha256 and (jump >= jump_min if jump_min else jump == 0)
 
 
 def command_for(cluster: str, words: str) -> str:

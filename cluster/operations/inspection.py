@@ -11,7 +11,7 @@ from conclave.cluster.directories.known_clusters import describe
 from conclave.cluster.model.errors import ClusterError
 from conclave.cluster.operations.entry import Operations
 from conclave.cluster.operations.members.change import Changes
-from conclave.cluster.operations.stores import aside
+from conclave.cluster.operations.stores import aside, intent
 from conclave.cluster.settings.config import ClusterPaths, load
 
 
@@ -42,6 +42,12 @@ def unfinished_changes(name: str) -> list[str]:
         changes = Changes(ClusterPaths(known.directory, known.socket.parent))
         return list(map(str, changes.by_node.values()))
     return []
+
+
+def unfinished_replacement(name: str) -> str:
+    """The recovery or the restore that the next start of a stopped cluster completes; "" = none."""
+    committed = intent.pending(ClusterPaths(describe(name).directory, Path()))
+    return committed.result["operation"] if committed and committed.result else ""
 
 
 def unsaved_writes(name: str) -> str:

@@ -249,10 +249,9 @@ def build_restore(access: Access, params: api.RestoreSnapshot, folder: Path) -> 
 
 
 def plan_recovery(access: Access) -> Surveyed:
-    from conclave.cluster.operations.stores.survey import survey
-    from conclave.cluster.operations.stores.survivor import plan
+    from conclave.cluster.operations.stores import prepare
 
-    return _surveying(access, {}, lambda site: plan(survey(site)))
+    return _surveying(access, {}, prepare.plan_recovery)
 
 
 def check_recovery(access: Access, readings: dict[str, Any]) -> Surveyed:
@@ -284,9 +283,12 @@ def _site(access: Access) -> Site:
 def _surveying(
     access: Access, readings: dict[str, Any], work: Callable[[Site], RecoveryPlan]
 ) -> Surveyed:
+    from conclave.cluster.operations.backups.catalogue import newest_backup
     from conclave.cluster.operations.stores.readings import Readings
 
     site = _site(access)
+    if not (access.status and access.status["state"] == "READY"):
+        site.backup = newest_backup(site.config.name, site.paths.data)
     site.readings = msgspec.convert(readings, Readings)
     with site.explaining():
         return {"plan": work(site), "readings": msgspec.to_builtins(site.readings)}

@@ -22,14 +22,13 @@ from conclave.cluster.directories.lock import claim
 from conclave.cluster.directories.missing import check_location, check_no_stores
 from conclave.cluster.directories.removal import is_half_wiped
 from conclave.cluster.model.backup import RestoredSnapshot
-from conclave.cluster.model.errors import ClusterError, Interrupted
-from conclave.cluster.model.recovery import RECOVER_SCHEMA, Recovery, Replaced
+from conclave.cluster.model.errors import ClusterError, Interrupted, NotRunning
+from conclave.cluster.model.recovery import RECOVER_SCHEMA, Recovery, Replaced, has_done
 from conclave.cluster.operations import jobs, old_forms
 from conclave.cluster.operations.access import Access
 from conclave.cluster.operations.backups.catalogue import name_backup_in
 from conclave.cluster.operations.params import RestoreSnapshot
 from conclave.cluster.operations.stores import intent
-from conclave.cluster.operations.stores.revisions import has_done
 from conclave.cluster.operations.stores.scratch import Scratch
 from conclave.cluster.operations.stores.site import Site
 
@@ -42,6 +41,7 @@ def stopped_site(name: str) -> Site | None:
 
     Raises:
         Held: its supervisor is starting.
+        NotRunning: it is a connected cluster.
     """
     data = expect_down(name).directory
     check_location(name, None)
@@ -51,6 +51,8 @@ def stopped_site(name: str) -> Site | None:
         return None
     if (site := Site(data)).config.ephemeral:
         return None
+    if site.connected:  # only its supervisor has the commands of the target file
+        raise NotRunning(f"cluster {name!r} is not connected now", hint=f"conclave connect {name}")
     if not intent.lacks_only_files(site.paths):
         return site
     with site.explaining(), closing(claim(site.paths.lock, data)):

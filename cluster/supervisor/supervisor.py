@@ -193,12 +193,16 @@ class Supervisor(Processes[Node]):
     async def start(self, process: Node) -> None:
         if self._hooks.await_stores is not None:
             await self._hooks.await_stores()
+        self.check_stores_free()
+        await super().start(process)
+
+    def check_stores_free(self) -> None:
+        """Raise `Conflict` if no node may start, because all stores are being replaced."""
         if self.stores_in_use:
             raise Conflict(
                 "a recovery or a restore is unfinished",
                 hint=command_for(self.config.name, "recover"),
             )
-        await super().start(process)
 
     @asynccontextmanager
     async def all_paused(self) -> AsyncIterator[None]:

@@ -5,25 +5,11 @@ import shutil
 import pytest
 
 from tests.support.connected import await_health
-from tests.support.etcd_choice import chosen_etcd
-from tests.support.home import at_home
-from tests.support.loopback_etcd import LoopbackEtcd
+from tests.support.loopback_etcd import etcd_with_keys, new_home
 
 pytestmark = pytest.mark.e2e
-
-
-@pytest.fixture
-def etcd(tmp_path):
-    with LoopbackEtcd(tmp_path / "it's etcd", program=chosen_etcd().path) as made:
-        made.put(20)
-        yield made
-
-
-@pytest.fixture
-def home(tmp_path):
-    (tmp_path / "home").mkdir()
-    with at_home(tmp_path / "home") as made:
-        yield made
+etcd = pytest.fixture(etcd_with_keys)
+home = pytest.fixture(new_home)
 
 
 def test_member_is_started_and_replaced_after_a_plan(etcd, home):

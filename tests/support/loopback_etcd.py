@@ -14,7 +14,7 @@ import os
 import shutil
 import signal
 import subprocess
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from shlex import join, quote
@@ -25,7 +25,9 @@ import yaml
 from conclave.cluster.engine.binary import find_etcd
 from conclave.node.client.etcd_client import ClientError, EtcdClient
 from conclave.node.proto import rpc
+from tests.support.etcd_choice import chosen_etcd
 from tests.support.etcd_cluster import free_ports
+from tests.support.home import at_home
 from tests.support.staging import DEADLINE_S, NAMES, runs, wait
 
 SERVICE = """#!/bin/sh
@@ -54,10 +56,17 @@ class LoopbackEtcd:
     Args:
         flags: for each member.
         program: the server; "" = as for `conclave up --engine etcd`.
+        grown: `a` founds the cluster alone and the others join, as with kubeadm. That is slower.
     """
 
     def __init__(
-        self, folder: Path, size: int = 3, *, flags: Sequence[str] = QUICK, program: str = ""
+        self,
+        folder: Path,
+        size: int = 3,
+        *,
+        flags: Sequence[str] = QUICK,
+        program: str = "",
+        grown: bool = False,
     ) -> None:
         self.folder = folder
         self.names = NAMES[:size]
@@ -66,6 +75,7 @@ class LoopbackEtcd:
         self._client_urls = {name: f"http://127.0.0.1:{next(ports)}" for name in self.names}
         self.peer_urls = {name: f"http://127.0.0.1:{next(ports)}" for name in self.names}
         self._flags = flags
+        self._is_grown = grown
 
     def __enter__(self) -> Self:
         """The founding flags name all members. Afterwards `a` names only itself, as the first
@@ -74,6 +84,9 @@ class LoopbackEtcd:
             for name in self.names:
                 (self.folder / name).mkdir(parents=True)
                 self.install(name, self.program)
+                if self._is_grown:
+                    self._grow(name)
+                    continue
                 self._write_service(name, self.names)
                 self.run(name, "start")
             self.await_service()
@@ -176,7 +189,20 @@ class LoopbackEtcd:
         file = str(self.target_file(changes))
         home.done("connect", "prod", "--target", file, "--allow-maintenance", *options)
 
-    def _write_service(self, name: str, founders: Sequence[str]) -> None:
+    def _grow(self, name: str) -> None:
+        def is_added() -> bool:
+            with suppress(ClientError), self.client("a") as client:
+                return bool(client.member_add([self.peer_urls[name]], learner=False))
+            return False
+
+        if name != "a":
+            wait(is_added, f"{name} was not added")
+        founders = self.names[: self.names.index(name) + 1]
+        self._write_service(name, founders, "new" if name == "a" else "existing")
+        self.run(name, "start")
+        self.await_service(name)
+
+    def _write_service(self, name: str, founders: Sequence[str], state: str = "new") -> None:
         """etcd's names differ from those in the target file, as host names do."""
         flags = [
             f"--name=host-{name}",
@@ -186,10 +212,24 @@ class LoopbackEtcd:
             f"--listen-peer-urls={self.peer_urls[name]}",
             f"--initial-advertise-peer-urls={self.peer_urls[name]}",
             "--initial-cluster=" + ",".join(f"host-{e}={self.peer_urls[e]}" for e in founders),
-            "--initial-cluster-state=new",
+            f"--initial-cluster-state={state}",
             "--log-level=warn",
             *self._flags,
         ]
         script = Path(self.service(name))
         script.write_text(SERVICE.format(folder=quote(str(script.parent)), flags=join(flags)))
         script.chmod(0o755)
+
+
+def etcd_with_keys(tmp_path: Path) -> Iterator[LoopbackEtcd]:
+    """For a fixture. The path needs quoting in every command."""
+    with LoopbackEtcd(tmp_path / "it's etcd", program=chosen_etcd().path) as made:
+        made.put(20)
+        yield made
+
+
+def new_home(tmp_path: Path) -> Iterator[Any]:
+    """For a fixture."""
+    (tmp_path / "home").mkdir()
+    with at_home(tmp_path / "home") as made:
+        yield made

@@ -17,7 +17,7 @@ import msgspec
 
 from conclave.cluster.engine.machines.machine import Machine
 from conclave.cluster.model.errors import BadRequest
-from conclave.cluster.settings.config import NODES_MAX, ClusterConfig
+from conclave.cluster.settings.config import NODES_MAX, ClusterConfig, Identity
 from conclave.cluster.settings.tls import Credentials
 from conclave.transport.tls import ClientFiles, ServerFiles
 
@@ -54,6 +54,8 @@ class ExternalCluster(msgspec.Struct, frozen=True, kw_only=True):
     user: str = ""
     password_file: str = ""
     target_file: str = ""
+    etcd_path: str = ""
+    """The program that builds its stores, from the target file; "" = search for one."""
     peer_urls: dict[str, str] = {}
     """Of the members of the target file, by their names there. A new member with the same peer
     URL runs on the same machine, so it gets that name."""
@@ -68,6 +70,9 @@ class ExternalCluster(msgspec.Struct, frozen=True, kw_only=True):
         nodes = min(max(1, len(self.members)), NODES_MAX)
         target = msgspec.json.encode(self).decode()
         return replace(config, nodes=nodes, target=target)
+
+    def identity(self) -> Identity:
+        return Identity(self.cluster_id, tuple((each.name, each.id) for each in self.members))
 
     def credentials(self) -> Credentials | None:
         """The certificate files for clients; None = no TLS."""

@@ -43,6 +43,7 @@ if TYPE_CHECKING:
 WITH_TOKEN: Final = frozenset(
     {"token", "kv.restore", "snapshot.save", "compact", "alarm.list", "alarm.disarm"}
     | {"backup", "defrag", "transfer", "restart", "replace", "diagnose"}
+    | {"plan", "recover", "snapshot.restore"}
 )
 CHECK_EVERY_S: Final = 30.0
 """Between commands, the dashboard needs the token, and the health a rejected password."""
@@ -221,6 +222,16 @@ class ConnectedEngine(ExternalEngine[ExternalCluster]):
         while self._cluster.user:
             await asyncio.sleep(CHECK_EVERY_S)
             await self._check_token()
+
+    def adopt(self, identity: Identity) -> None:
+        """Expect the members with the IDs of their new stores. Raises `OSError` if it cannot store
+        them, and then changes nothing."""
+        old, ids = self.view.description(), dict(identity.members)
+        members = (msgspec.structs.replace(e, id=ids[e.name], learner=False) for e in old.members)
+        new = msgspec.structs.replace(old, cluster_id=identity.cluster_id, members=tuple(members))
+        save(self._paths.config, new.within(self._config), Identity(new.cluster_id, ()))
+        self._cluster = new
+        self._monitor.begin(new)
 
     def _store_members(self) -> None:
         """Store the members, so that the next supervisor does not need the user's endpoints.

@@ -186,6 +186,8 @@ class Evidence:
         omitted = [each for each in self.members.values() if each.id not in ids]
         if sender in self.estranged and omitted:
             return True
+        if any(self._is_ahead(each, self.members.get(sender), now_s) for each in omitted):
+            return True
 
         def is_led(member: Member) -> bool:
             if member.observation is None:
@@ -194,6 +196,15 @@ class Evidence:
 
         rivals = sum(is_led(e) and not e.learner and e.id not in self.estranged for e in omitted)
         return rivals > 0 and rivals >= quorum_of(listed)
+
+    def _is_ahead(self, omitted: Member, sender: Member | None, now_s: float) -> bool:
+        """A removal is a later entry than any that the removed member has. So a sender with a
+        shorter log has lost its data, and founded a cluster. It may have the same IDs, which etcd
+        derives from the founding flags: kubeadm's first member does."""
+        if omitted.observation is None or sender is None or sender.observation is None:
+            return False
+        counts = now_s - omitted.observed_s < RIVAL_S or omitted.peer_url in self._names
+        return counts and omitted.observation.commit > sender.observation.commit
 
     @property
     def quorum(self) -> int:

@@ -66,6 +66,12 @@ class Monitor:
                 timer.cancel()
                 await asyncio.sleep(BATCH_S)
 
+    def begin(self, cluster: ExternalCluster) -> None:
+        """Observe the cluster that a recovery or a restore has made of this one."""
+        self.cluster = cluster
+        self.evidence.begin(cluster, time.monotonic())
+        self._forget(list(self.routes))
+
     def forget_foreign(self) -> None:
         """Ask the endpoints again at once at which another cluster has responded."""
         self._forget([url for url, each in self.routes.items() if isinstance(each.error, Foreign)])

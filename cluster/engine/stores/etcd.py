@@ -66,7 +66,8 @@ class EtcdStores:
     """etcd allocates its log file and the next one in advance. Source: server/storage/wal."""
 
     def __init__(self, etcd_path: str, peer_urls: Mapping[str, str]) -> None:
-        """`etcd_path` is as in `ClusterConfig`. `peer_urls` has the URL of each node."""
+        """`etcd_path` is as in `ClusterConfig`. `peer_urls` has the URLs of each node, separated
+        by commas."""
         self._etcd_path = etcd_path
         self._peer_urls = peer_urls
 
@@ -103,6 +104,7 @@ class EtcdStores:
             index=log.index,
             revision=None if requests_of(log) else revision,
             revision_min=revision,
+            revision_max=revision + len(requests_of(log)),
             cluster_id=cluster,
             member_id=member,
             voters=voters,
@@ -136,7 +138,9 @@ class EtcdStores:
         for name in old.names:
             self._restore(file, folder / name / "db", name, self._peer_urls, token)
         file.unlink()
-        members = tuple((name, member_id([self._peer_urls[name]], token)) for name in old.names)
+        members = tuple(
+            (name, member_id(self._peer_urls[name].split(","), token)) for name in old.names
+        )
         return Identity(cluster_id([member for _, member in members]), members, old.changed)
 
     def _restore(
@@ -264,7 +268,7 @@ def _member_flags(directory: Path, name: str, peers: Mapping[str, str]) -> list[
         f"--name={name}",
         f"--data-dir={directory}",
         f"--initial-advertise-peer-urls={peers[name]}",
-        "--initial-cluster=" + ",".join(f"{each}={url}" for each, url in peers.items()),
+        "--initial-cluster=" + ",".join(f"{e}={url}" for e in peers for url in peers[e].split(",")),
     ]
 
 

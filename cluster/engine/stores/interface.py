@@ -45,6 +45,8 @@ class Contents:
     """The revision after that entry; None = unknown."""
     revision_min: int = 0
     """If it is unknown: the revision before the entries that were not applied."""
+    revision_max: int = 0
+    """If it is unknown: the revision if each of those entries is a write."""
     digest: bytes = b""
     """Equal for stores with the same keys, leases and users; b"" = unknown."""
     compacted: int = 0

@@ -7,6 +7,8 @@ committed while the cluster was stopped.
 from __future__ import annotations
 
 import asyncio
+from contextlib import nullcontext
+from functools import partial
 from typing import Any
 
 from conclave.cluster.management.commands import Commands
@@ -14,11 +16,10 @@ from conclave.cluster.management.data.backup_schedule import BackupSchedule
 from conclave.cluster.management.data.replacement import Replacement
 from conclave.cluster.model.backup import RestoredSnapshot
 from conclave.cluster.model.errors import ClusterError
-from conclave.cluster.model.recovery import RECOVER_SCHEMA, Recovery, Replaced
+from conclave.cluster.model.recovery import RECOVER_SCHEMA, Recovery, Replaced, has_done
 from conclave.cluster.operations import jobs
 from conclave.cluster.operations.params import Install, Recover, RestoreSnapshot
 from conclave.cluster.operations.stores import scratch
-from conclave.cluster.operations.stores.revisions import has_done
 from conclave.cluster.operations.worker import Worker
 
 
@@ -55,13 +56,15 @@ class RecoveryCommands:
     async def _plan_and_recover(self, params: Recover) -> Recovery:
         replacement, made = self._replacement, None
         result, before = None, replacement.last
+        readable = partial(replacement.placement.readable, is_recovery=True)
 
         async def recover() -> Replaced | None:
             nonlocal made
             await replacement.complete()
             if replacement.last is before:  # else another command was first
                 readings, self._readings = self._readings, {}
-                surveyed = await self._worker.run(jobs.check_recovery, readings)
+                async with readable():
+                    surveyed = await self._worker.run(jobs.check_recovery, readings)
                 made = surveyed["plan"]
                 if not made["needed"]:
                     return None
@@ -71,7 +74,8 @@ class RecoveryCommands:
         if not params.dry_run:
             result = await replacement.alone("recover", recover)
         elif not replacement.unfinished():
-            surveyed = await self._worker.run(jobs.plan_recovery)
+            async with readable():
+                surveyed = await self._worker.run(jobs.plan_recovery)
             made, self._readings = surveyed["plan"], surveyed["readings"]
             if replacement.unfinished() or replacement.last is not before:
                 made = None  # another command has changed the stores meanwhile
@@ -81,17 +85,19 @@ class RecoveryCommands:
     async def _commit_survivor(self, readings: dict[str, Any]) -> None:
         """Stop the nodes, so that their logs are final, and commit stores from the survivor."""
         supervisor, replacement = self._supervisor, self._replacement
-        were_live = [node for node in supervisor.nodes if node.live]
+        placement = replacement.placement
         replacement.is_preparing = True
         try:
             await replacement.stop_nodes()
             with scratch.Scratch(replacement.paths) as folder:
-                await self._worker.run(jobs.build_recovery, readings, folder.path)
+                async with placement.readable(is_recovery=True):
+                    await self._worker.run(jobs.build_recovery, readings, folder.path)
+                await placement.deliver(folder.path)
                 replacement.commit(folder.path)
         except (ClusterError, OSError):
             if replacement.intent is None:
                 supervisor.stores_in_use = False
-                await asyncio.gather(*map(supervisor.start_quietly, were_live))
+                await placement.resume()
             raise
         finally:
             replacement.is_preparing = False
@@ -99,19 +105,30 @@ class RecoveryCommands:
     async def _restore(self, params: RestoreSnapshot) -> RestoredSnapshot:
         replacement, worker, clock = self._replacement, self._worker, self._supervisor.events.now_ms
         began_ms, before, bump = clock(), replacement.last, params.bump
-        is_unfinished = bool(replacement.unfinished())
+        is_unfinished, placement = bool(replacement.unfinished()), replacement.placement
+
+        async def plan() -> RestoredSnapshot:
+            """No store is read while an earlier operation moves them."""
+            async with (
+                nullcontext() if replacement.intent else placement.readable(is_recovery=False)
+            ):
+                return await worker.run(jobs.plan_restore, params)
 
         async def restore() -> RestoredSnapshot:
             await self._backups.flush()
             if params.dry_run:
-                return await worker.run(jobs.plan_restore, params)
+                planned = await plan()
+                await placement.check_room(planned["bytes"])
+                return planned
             await replacement.complete()
             if is_unfinished and (earlier := replacement.last) and earlier is not before:
-                planned = await worker.run(jobs.plan_restore, params)
+                planned = await plan()
                 if has_done(earlier, planned["sha256"], bump):
                     return {**planned, **earlier}
             with scratch.Scratch(replacement.paths) as folder:
-                planned = await worker.run(jobs.build_restore, params, folder.path)
+                async with placement.readable(is_recovery=False):
+                    planned = await worker.run(jobs.build_restore, params, folder.path)
+                await placement.deliver(folder.path)
                 worker.check_not_interrupted()
                 replacement.commit(folder.path)
             return {**planned, **await replacement.result()}

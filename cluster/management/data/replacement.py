@@ -7,17 +7,16 @@ The callers have their turn (`cluster.operations.turns`).
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Final, TypeVar
 
 from conclave.cluster.host.deadline import Deadline
 from conclave.cluster.management.commands import Commands
 from conclave.cluster.management.data.caches import restart_caches
-from conclave.cluster.management.registry import NodeRegistry
+from conclave.cluster.management.data.placement import Placement
 from conclave.cluster.model.document import Operation
 from conclave.cluster.model.errors import BadRequest, ClusterError, StartFailed, WaitTimeout
 from conclave.cluster.model.recovery import Replaced, command_for
@@ -25,14 +24,12 @@ from conclave.cluster.model.state import State
 from conclave.cluster.operations.reconciliation import Unfinished
 from conclave.cluster.operations.stores import intent, scratch
 from conclave.cluster.operations.stores.intent import Intent
-from conclave.cluster.operations.stores.next_step import Actual, Step, next_step
-from conclave.cluster.operations.stores.rescue import rescue
+from conclave.cluster.operations.stores.next_step import Step, next_step
 from conclave.cluster.operations.turns import Turns
 from conclave.cluster.settings.config import ClusterPaths
 from conclave.cluster.supervisor.health import obstacles
 from conclave.progress import report
 
-START_MS: Final = 300_000
 HEALTHY_MS: Final = 5_000
 """Time for the last nodes to connect. The operation has succeeded without them."""
 T = TypeVar("T")
@@ -50,16 +47,17 @@ class Replacement:
     """The replacements of one cluster. Implements `Reconciler`."""
 
     def __init__(
-        self, commands: Commands, registry: NodeRegistry, paths: ClusterPaths, turns: Turns
+        self, commands: Commands, placement: Placement, paths: ClusterPaths, turns: Turns
     ) -> None:
         self._commands = commands
         self._supervisor = commands.supervisor
-        self._registry = registry
+        self.placement = placement
         self._turns = turns
         self.paths = paths
         self.intent = intent.pending(paths)
-        """Committed, and not finished. One of an earlier run was installed at the start."""
-        self._is_adopted = True
+        """Committed, and not finished."""
+        self._is_adopted = self.intent is None or placement.installs_at_start
+        self._supervisor.stores_in_use = not self._is_adopted
         self.is_preparing = False
         """A recovery has stopped the nodes, and has not committed yet."""
         self.last: Replaced | None = None
@@ -92,20 +90,15 @@ class Replacement:
         self._is_adopted = False
 
     async def stop_nodes(self) -> None:
-        """Kill all nodes, and prevent their start."""
-        supervisor = self._supervisor
-        supervisor.stores_in_use = True
-        async with supervisor.all_paused():
-            for node in supervisor.nodes:
-                if node.pid is not None:
-                    await asyncio.to_thread(rescue, self.paths, node.name, node.pid)
-            await supervisor.kill_all()
+        """Stop all nodes, and prevent their start."""
+        self._supervisor.stores_in_use = True
+        await self.placement.stop()
 
     async def install_first(self) -> None:
         """Put the committed first stores in place. The caller starts the nodes."""
         assert self.intent is not None
         self._supervisor.stores_in_use = True
-        await asyncio.to_thread(intent.move_stores, self.paths, self.intent)
+        await self.placement.move(self.intent)
         await self._adopt(self.intent)
         self._finish()
 
@@ -118,7 +111,7 @@ class Replacement:
             await self._take_steps(wanted, after)
         except ClusterError as error:
             if wanted.result:
-                intent.tell_of_old(error, self.paths, wanted.result)
+                self.placement.tell_of_old(error, wanted.result)
             raise
         finally:
             # Nodes that fail with the new stores must not block the next operation.
@@ -141,32 +134,25 @@ class Replacement:
         self.intent = None
 
     async def _take_steps(self, wanted: Intent, after: Aftermath) -> None:
-        supervisor, restarts, is_late = self._supervisor, not self._is_adopted, False
+        supervisor, placement, restarts = self._supervisor, self.placement, not self._is_adopted
         keeps_faults = not wanted.result or (wanted.new == wanted.old and supervisor.health.ready())
 
         def step() -> Step:
-            return next_step(self._observe(wanted, is_late=is_late))
+            actual, is_ready = placement.observe(wanted), supervisor.health.ready()
+            return next_step(replace(actual, is_adopted=self._is_adopted, is_ready=is_ready))
 
         while True:
             match step():
                 case Step.STOP:
                     await self.stop_nodes()
                 case Step.MOVE:
-                    await asyncio.to_thread(intent.move_stores, self.paths, wanted)
+                    await placement.move(wanted)
                 case Step.START:
                     if not keeps_faults and supervisor.faults.clear_all():
                         after.warnings.append("the injected faults were removed")
                     await self._start_nodes(wanted)
                 case Step.WAIT:
-                    try:
-                        await supervisor.await_work(
-                            supervisor.nodes,
-                            lambda: step() is not Step.WAIT,
-                            Deadline(START_MS),
-                            "start",
-                        )
-                    except WaitTimeout:
-                        is_late = True
+                    after.warnings += await placement.wait(lambda: step() is not Step.WAIT)
                 case Step.FINISH:
                     if wanted.result:
                         await self._await_health(after)
@@ -176,33 +162,17 @@ class Replacement:
                     logs = command_for(supervisor.config.name, "logs")
                     raise StartFailed("the nodes do not serve with their new data", hint=logs)
 
-    def _observe(self, wanted: Intent, *, is_late: bool) -> Actual:
-        supervisor, nodes = self._supervisor, self._supervisor.nodes
-        return Actual(
-            is_held=supervisor.stores_in_use and not any(node.live for node in nodes),
-            is_moved=not intent.unmoved(self.paths, wanted),
-            is_adopted=self._is_adopted,
-            is_ready=supervisor.health.ready(),
-            is_starting=any(node.state is State.STARTING for node in nodes),
-            is_hopeless=is_late or (nodes.lacks_quorum and all(node.starts for node in nodes)),
-        )
-
     async def _adopt(self, wanted: Intent) -> None:
-        supervisor = self._supervisor
-        await asyncio.to_thread(intent.record_ids, self.paths, wanted)
-        self._registry.adopt(wanted.new, wanted.seed_digest)
-        supervisor.nodes.renumber(dict(wanted.new.members), wanted.learners)
-        supervisor.rewind(wanted.changed_at)
-        self._is_adopted, supervisor.stores_in_use = True, False
+        await self.placement.adopt(wanted)
+        self._supervisor.rewind(wanted.changed_at)
+        self._is_adopted, self._supervisor.stores_in_use = True, False
 
     async def _start_nodes(self, wanted: Intent) -> None:
-        supervisor = self._supervisor
         await self._adopt(wanted)
         name = wanted.result["operation"] if wanted.result else wanted.state
-        supervisor.events.append("cluster.restored", name=name)
+        self._supervisor.events.append("cluster.restored", name=name)
         report("starting the nodes", 0)
-        with self._registry.equal_stores():
-            await asyncio.gather(*map(supervisor.start_quietly, supervisor.nodes))
+        await self.placement.start()
 
     async def _await_health(self, after: Aftermath) -> None:
         supervisor, nodes = self._supervisor, self._supervisor.nodes

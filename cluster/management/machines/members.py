@@ -73,6 +73,7 @@ class MachineSteps(Steps):
         """The others must commit the removal, and then serve alone. A member that merely runs may
         be cut off, so only those count that have just had contact with the leader."""
         self._engine.control(name)
+        self._supervisor.check_stores_free()
         await self._tracker.refresh()
         rows = self._engine.view.seen.values()
         voters = {each.name: verdict for each, verdict in rows if not each.learner}

@@ -46,9 +46,7 @@ class Starts:
             ClusterError: it may not. Without its data, etcd could start a cluster of its own.
         """
         member, cluster = self._engine.view.member(name), self._supervisor.config.name
-        if self._supervisor.stores_in_use:
-            text = "a recovery or a restore is unfinished"
-            raise Conflict(text, hint=command_for(cluster, "recover"))
+        self._supervisor.check_stores_free()
         if member.responds:
             return False
         found = await check_machine(self._engine, name)

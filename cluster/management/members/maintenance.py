@@ -97,6 +97,7 @@ class ConnectedMaintenance:
         self, name: str, handle: Callable[[Any], Awaitable[Result]], params: Params
     ) -> Result:
         async def work() -> Result:
+            self._supervisor.check_stores_free()
             await self._tracker.refresh()
             return await handle(params)
 

@@ -35,7 +35,9 @@ from conclave.cluster.operations.backups.shelf import Shelf
 from conclave.cluster.operations.changes.shortfall import Shortfall, shortfall_of
 from conclave.cluster.operations.destination import encryption
 from conclave.cluster.operations.destination.interface import destination_at
+from conclave.cluster.operations.stores.aside import restore_command
 from conclave.cluster.operations.stores.revisions import last_seen
+from conclave.cluster.operations.stores.survivor import NewestBackup
 from conclave.cluster.settings.config import load
 from conclave.wording import counted
 
@@ -294,10 +296,18 @@ def name_backup_in(plan: RecoveryPlan, cluster: str, data: Path | None = None) -
             plan["warnings"].insert(0, age)
 
 
-def _named(hint: str, cluster: str, data: Path | None) -> tuple[str, str]:
-    """The hint stays if no backup has keys, or if their disk does not respond within `HINT_S`."""
-    if not re.search(PLACEHOLDER, hint) or re.search(OTHER_FILE, hint):
-        return hint, ""
+def newest_backup(cluster: str, data: Path) -> NewestBackup | None:
+    """The newest state in the scheduled backups; None = there is none, or it was not found."""
+    if (latest := _latest(cluster, data)) is None:
+        return None
+    found, snapshot = latest
+    period = period_after(snapshot, found)
+    revision = period["last_revision"] if period else snapshot["revision"]
+    return NewestBackup(revision or 0, _named(restore_command("FILE", cluster), cluster, data)[0])
+
+
+def _latest(cluster: str, data: Path | None) -> tuple[SnapshotList, ListedSnapshot] | None:
+    """None = there is no backup, or its disk does not respond within `HINT_S`."""
     results: list[tuple[SnapshotList, ListedSnapshot]] = []
 
     def look() -> None:
@@ -308,9 +318,16 @@ def _named(hint: str, cluster: str, data: Path | None) -> tuple[str, str]:
     thread = Thread(target=look, daemon=True)
     thread.start()
     thread.join(HINT_S)
-    if not results:
+    return results[0] if results else None
+
+
+def _named(hint: str, cluster: str, data: Path | None) -> tuple[str, str]:
+    """The hint stays if no backup has keys, or none was found."""
+    if not re.search(PLACEHOLDER, hint) or re.search(OTHER_FILE, hint):
         return hint, ""
-    found, snapshot = results[0]
+    if (latest := _latest(cluster, data)) is None:
+        return hint, ""
+    found, snapshot = latest
     if not ((period := period_after(snapshot, found)) or snapshot["keys"]):
         return hint, ""
     key = " --identity KEY" * snapshot["path"].endswith(encryption.SUFFIX)

@@ -212,11 +212,14 @@ def _has_auth(site: Site, found: Survey) -> bool | None:
 
 def _quota_warning(site: Site, source: Source) -> str:
     size, quota = site.stores.size_for(source.summary), site.config.quota_backend_bytes
+    larger = f"run {for_cluster(site.config.name, LARGER_QUOTA)}"
+    if site.connected and site.status:
+        quota = int(site.status["settings"].get("quota-backend-bytes") or 0)
+        larger = "raise the members' --quota-backend-bytes"
     quota = quota or QUOTA_BYTES
     if not 0 < quota <= size:
         return ""
     return (
         f"the data needs about {size} bytes, which exceeds the quota of {quota}, so puts will fail "
-        f"with NOSPACE; afterwards, run {for_cluster(site.config.name, LARGER_QUOTA)}, or "
-        f"{for_cluster(site.config.name, FREE_SPACE)}"
+        f"with NOSPACE; afterwards, {larger}, or {for_cluster(site.config.name, FREE_SPACE)}"
     )

@@ -103,7 +103,7 @@ def commit(paths: ClusterPaths, folder: Path, voters: Collection[str] = ()) -> I
     if (
         intent is None
         or stored is None
-        or stored[1] != intent.old
+        or stored[1] != (Identity(intent.old.cluster_id, ()) if stored[0].target else intent.old)
         or pending(paths)
         or {*voters} & {*intent.learners}
     ):
@@ -182,14 +182,20 @@ def move_stores(paths: ClusterPaths, intent: Intent) -> None:
 def record_ids(paths: ClusterPaths, intent: Intent) -> None:
     """Record the IDs and the revision of the stores that were moved."""
     restored_stores.record(paths, {intent.new.member_id(n): u for n, u in intent.uuids.items()})
+    record_revision(paths, intent)
     stored = configuration.load(paths.config)
-    bumped_to = (intent.result and intent.result["bumped_to"]) or 0
-    is_lasting = stored is not None and not stored[0].ephemeral
-    revisions.record(paths, max(intent.highest_revision, bumped_to), is_lasting=is_lasting)
     if stored is not None and stored[1] == intent.old:
         wanted = replace(stored[0], seed_digest=intent.seed_digest), intent.new
         if wanted != stored:
             configuration.save(paths.config, *wanted)
+
+
+def record_revision(paths: ClusterPaths, intent: Intent) -> None:
+    """Record the highest revision of the old and the new stores."""
+    stored = configuration.load(paths.config)
+    bumped_to = (intent.result and intent.result["bumped_to"]) or 0
+    is_lasting = stored is not None and not stored[0].ephemeral
+    revisions.record(paths, max(intent.highest_revision, bumped_to), is_lasting=is_lasting)
 
 
 def finish(paths: ClusterPaths) -> None:

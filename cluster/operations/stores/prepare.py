@@ -14,9 +14,11 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from conclave.cluster.directories.space import DiskLow, check_room, keeping_reserve
+from conclave.cluster.engine.machines.scripts import ASIDE
 from conclave.cluster.model.errors import BadRequest
 from conclave.cluster.model.recovery import Bump, OperationName, RecoveryPlan, Replaced, check_plan
 from conclave.cluster.operations.stores import aside, intent
+from conclave.cluster.operations.stores.releases import check_program, check_snapshot
 from conclave.cluster.operations.stores.revisions import bumped, highest_seen
 from conclave.cluster.operations.stores.scratch import Scratch, give_to_owner
 from conclave.cluster.operations.stores.site import Site
@@ -56,6 +58,18 @@ def source_in(site: Site, place: Path) -> Source:
         )
     snapshot = export_store(site, Path(chosen))
     return Source(chosen, snapshot, snapshot.summary(), list(doubt(chosen, stores[chosen])))
+
+
+def plan_recovery(site: Site) -> RecoveryPlan:
+    """Decide what a recovery would do.
+
+    Raises:
+        ClusterError: the stores of a connected cluster cannot be built here.
+    """
+    made = plan(survey(site))
+    if made["survivor"] and site.connected:
+        _check_site(site)
+    return made
 
 
 def before_stop(site: Site) -> RecoveryPlan:
@@ -104,6 +118,9 @@ def prepare_restore(
 
 def plan_restore(site: Site, source: Source, bump: Bump, found: Survey) -> Replaced:
     """The result of a restore that has not replaced anything yet."""
+    if site.connected:
+        _check_site(site)
+        check_snapshot(site.connected, source.snapshot)
     bump_to = bumped(source.summary.revision, _seen(site, found), bump)
     warnings = [*source.warnings]
     if bump != "auto" and bump and bump_to != source.summary.revision + bump:
@@ -153,6 +170,8 @@ def _planned(
 
 
 def _check_site(site: Site) -> None:
+    if site.connected:
+        check_program(site.connected, site.config.name)
     site.stores.check()
     intent.check_movable(site.paths, site.identity.names)
 
@@ -238,6 +257,8 @@ def _record(
     config, place = site.config, aside.new_place(site.paths, planned["operation"])
     is_seed = os.path.realpath(planned["source"]) == config.seed_path
     undo = aside.undo_command(place, config.name, disables_auth=turns_auth_on)
+    if site.connected:  # the old stores stay on their machines
+        place, undo = Path("DATA_DIR", ASIDE, place.name), ""
     result: Replaced = {
         **planned,
         "nodes": list(identity.names),

@@ -22,7 +22,7 @@ from typing import Final
 from conclave.cluster.host.ownership import make_folder
 from conclave.cluster.host.places import data_root, read_json, write_json
 from conclave.cluster.model.errors import BadRequest
-from conclave.cluster.model.recovery import BUMP, Bump, Replaced
+from conclave.cluster.model.recovery import BUMP, Bump
 from conclave.cluster.operations.keys import timeline_file
 from conclave.cluster.settings.config import ClusterPaths
 
@@ -32,14 +32,6 @@ CLOCK_START_S: Final = 1_767_225_600
 """The beginning of 2026."""
 CLOCK_RATE: Final = 100_000
 """Revisions per second. Until 2057 they have at most 14 digits, which Lua's JSON keeps exact."""
-
-
-def has_done(earlier: Replaced, sha256: str, bump: Bump) -> bool:
-    """Whether an operation has done what the restore of a snapshot would do. A user repeats an
-    interrupted command, and a second restore would set the restored data aside as the old."""
-    jump = (earlier["bumped_to"] or earlier["revision"]) - earlier["revision"]
-    jump_min = 1 if bump == "auto" else bump
-    return earlier["sha256"] == sha256 and (jump >= jump_min if jump_min else jump == 0)
 
 
 def bumped(revision: int, seen: int, bump: Bump = "auto") -> int:

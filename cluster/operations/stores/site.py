@@ -9,15 +9,16 @@ from functools import cached_property
 from pathlib import Path
 
 from conclave.cluster.client.etcd_access import open_client
+from conclave.cluster.engine.external.description import described_in
 from conclave.cluster.engine.stores.interface import Changing, Stores
 from conclave.cluster.host.accounts import is_trusted
-from conclave.cluster.model import external
 from conclave.cluster.model.document import NodeDocument, StatusDocument
 from conclave.cluster.model.errors import BadRequest, Conflict
 from conclave.cluster.model.names import node_number
 from conclave.cluster.model.recovery import command_for
 from conclave.cluster.operations.stores.readings import Readings
 from conclave.cluster.operations.stores.scratch import disk_refusal
+from conclave.cluster.operations.stores.survivor import NewestBackup
 from conclave.cluster.resources.ports import recall
 from conclave.cluster.settings.config import ClusterPaths, load
 from conclave.node.client.etcd_client import EtcdClient
@@ -33,15 +34,18 @@ class Site:
 
         Raises:
             Conflict: `cluster.json` is missing or corrupt.
-            BadRequest: the cluster is an external etcd.
         """
         self.paths = ClusterPaths(data, Path())
         found = load(self.paths.config)
         if found is None:
             raise Conflict(f"{self.paths.config} is missing", hint="put the file back")
         self.config, self.identity = found
-        if self.config.target:
-            raise BadRequest(external.DATA, hint=external.RECOVERY)
+        self.connected = described_in(self.config) if self.config.is_connected else None
+        """The supervisor has copied the stores of such a cluster into the nodes' directories."""
+        if self.connected:
+            self.identity = self.connected.identity()
+        self.backup: NewestBackup | None = None
+        """The newest one, if a recovery has looked for it."""
         self.status = status
         self.token = token
         self.readings = Readings()
@@ -55,6 +59,9 @@ class Site:
             return OwnStores()
         from conclave.cluster.engine.stores.etcd import EtcdStores
 
+        if self.connected:
+            urls = {each.name: each.peer_url for each in self.connected.members}
+            return EtcdStores(self.connected.etcd_path, urls)
         program = self.config.etcd_path
         if self.status is not None and is_trusted(self.paths.data.stat().st_uid):
             running = self.status.get("etcd", "")  # the supervisor may have another PATH

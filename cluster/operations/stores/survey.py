@@ -67,6 +67,8 @@ def survey(site: Site) -> Survey:
             name for name, change in Changes(site.paths).by_node.items() if change.old_id
         ),
         keeps_learners=site.config.engine == "conclave",
+        is_connected=site.connected is not None,
+        backup=site.backup,
     )
 
 
@@ -119,6 +121,8 @@ def _room_for_copy(site: Site, database: Path, *, copies: int) -> Iterator[Scrat
 
 def _examine(site: Site, name: str, *, serving: bool) -> Contents:
     node, folder = site.node(name), site.paths.folder(name)
+    if site.connected and node is not None and serving and node.get("reachable"):
+        return _in_use(site, node)
     if node is not None and node["pid"]:
         if endangered_files(node["pid"], folder / "db"):
             return replace(_in_use(site, node), condition="unverified", detail=IN_MEMORY)
@@ -134,6 +138,9 @@ def _examine(site: Site, name: str, *, serving: bool) -> Contents:
         served = read_served(site.paths.started)
         is_new = served and name not in served and not found.index
         return Contents("empty", "it has never run") if is_new else found
+    if site.connected and found.voters == {found.member_id} and len(site.identity.members) > 1:
+        # It has started without data. Its founding flags can give it the IDs of this cluster.
+        return replace(found, condition="foreign", detail="of a cluster that it has founded alone")
     if found.condition == "intact" and found.member_id != site.identity.member_id(name):
         return replace(found, condition="unverified", detail="its data belongs to another member")
     return _with_verdict(found, node)

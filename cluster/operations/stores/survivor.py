@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 from conclave.cluster.engine.stores.interface import Contents
 from conclave.cluster.model.recovery import NodeData, RecoveryPlan, command_for
@@ -20,6 +20,18 @@ from conclave.cluster.operations.stores.aside import TakenDisks, restore_command
 READABLE: Final = frozenset({"intact", "unverified", "corrupt"})
 VOTING: Final = frozenset({"intact", "corrupt", "empty"})
 """A node can start with such a store, and vote."""
+CHOOSE: Final = (
+    "to keep the data of one member, stop the others, rename the directory 'member' in their data "
+    "directories, and run the command again"
+)
+
+
+class NewestBackup(NamedTuple):
+    """The newest state in the scheduled backups."""
+
+    revision: int
+    command: str
+    """Restores it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,6 +69,9 @@ class Survey:
     that the removal was committed. After a restart, it then waits for a vote that never comes."""
     keeps_learners: bool = True
     """New stores of this engine can have learners."""
+    is_connected: bool = False
+    """The stores are copies from other machines."""
+    backup: NewestBackup | None = None
 
     @property
     def stores(self) -> dict[str, Contents]:
@@ -99,7 +114,11 @@ def plan(survey: Survey) -> RecoveryPlan:
         needed, reason = True, "a removal was interrupted, and the last voter may not know of it"
     survivor = choose(survey.stores) if needed else None
     instead, warnings = [], []
-    if survivor:
+    why = _why(survey.stores, survivor) if survivor else ""
+    if survivor and survey.is_connected and (texts := [*disputes(survey.stores, survivor)]):
+        survivor, why = None, texts[0]
+        instead, warnings = [restore_command("FILE", survey.cluster)], [CHOOSE]
+    elif survivor:
         warnings = [*_losses(survey, survivor), *member_changes(survey)]
     elif needed:
         instead = [restore_command(_other_data(survey), survey.cluster)]
@@ -117,7 +136,7 @@ def plan(survey: Survey) -> RecoveryPlan:
         "serving": survey.serving,
         "nodes": [_row(node) for node in survey.nodes],
         "survivor": survivor,
-        "why": _why(survey.stores, survivor) if survivor else "",
+        "why": why,
         "warnings": warnings,
         "instead": instead,
     }
@@ -149,7 +168,7 @@ def _other_data(survey: Survey) -> Path | str:
     voters = [node.name for node in survey.nodes if not node.learner]
     if survey.taken_disks and survey.taken_disks.has_every_write(voters):
         return survey.taken_disks.place
-    return _newest_foreign(survey) or "FILE"
+    return (not survey.is_connected and _newest_foreign(survey)) or "FILE"
 
 
 def _newest_foreign(survey: Survey) -> Path | None:
@@ -176,6 +195,12 @@ def _losses(survey: Survey, survivor: str) -> Iterator[str]:
             yield "data that was set aside may have these writes; conclave doctor lists it"
     else:
         yield f"a write that never reached {survivor} may be lost, even an acknowledged one"
+    highest = contents.revision or contents.revision_max
+    if survey.backup and 0 < highest < survey.backup.revision:
+        yield (
+            f"a backup is newer: it has revision {survey.backup.revision}, and {survivor} at most "
+            f"{highest}; to use it instead: {survey.backup.command}"
+        )
     yield from disputes(survey.stores, survivor)
     yield from _other_sources(survey)
 
@@ -188,6 +213,9 @@ def _other_sources(survey: Survey) -> Iterator[str]:
         yield f"if the disks of {' '.join(lost)} are only unmounted, mount them instead"
     if foreign := _newest_foreign(survey):
         restore = restore_command(foreign, survey.cluster)
+        if survey.is_connected:
+            restore = f"{restore_command('COPY', survey.cluster)} --skip-hash-check"
+            restore = f"copy its member/snap/db, then {restore}"
         yield f"{foreign.name} has foreign data, which may be newer; to use it: {restore}"
     if taken:
         restore = restore_command(taken.place, survey.cluster)

@@ -23,7 +23,7 @@ def test_local_cluster_has_all_methods():
 
 def test_permission_for_maintenance_adds_only_maintenance():
     added = {"compact", "defrag", "alarm.disarm", "transfer", "restart", "kv.restore"}
-    added |= {"start", "replace", "recover", "snapshot.restore", "plan"}
+    added |= {"start", "replace", "recover", "snapshot.restore", "install", "plan"}
 
     assert permitted(Kind.MAINTAINED) ^ permitted(Kind.OBSERVED) == added
 

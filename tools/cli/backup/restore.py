@@ -6,20 +6,22 @@ import os
 from collections.abc import Mapping
 from pathlib import Path
 from shlex import quote
-from typing import Any
+from typing import Any, cast
 
 from msgspec.structs import replace
 
 from conclave.cluster.directories.known_clusters import describe
 from conclave.cluster.model.backup import LATEST, RestoredSnapshot, is_s3
 from conclave.cluster.model.errors import BadRequest, NoCluster
-from conclave.cluster.model.recovery import command_for
+from conclave.cluster.model.recovery import command_for, has_done
 from conclave.cluster.operations.backups.catalogue import directory_of
 from conclave.cluster.operations.entry import Operations
 from conclave.cluster.operations.params import EXCLUSIVE_BUMP, RestoreSnapshot
 from conclave.tools.cli.backup.output import contents_text, result_lines, working
+from conclave.tools.cli.backup.resumption import resumed_result
 from conclave.tools.cli.backup.source import absolute, state_params, stream_of
 from conclave.tools.cli.deletion import confirm
+from conclave.tools.cli.external.machine_plan import is_connected, machine_lines
 from conclave.tools.cli.framework.chosen_cluster import connect, is_guess
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import QUIET, Session
@@ -51,19 +53,30 @@ def restore_snapshot(session: Session, file: str, given: Mapping[str, Any]) -> N
         name = str(Path(file)) if done["source"] == done["path"] != "stdin" else done["source"]
         return {**done, "path": str(Path(file)), "source": name}
 
+    is_external = is_connected(client)
+    resumed = resumed_result(session, client, params.dry_run, given["yes"]) if is_external else None
     with Operations(client, conclave_command()) as operations:
-        if params.dry_run or not given["yes"]:
+        result = None
+        if params.dry_run or is_external or not given["yes"]:
             plan = run(replace(params, dry_run=True), "reading the snapshot")
             session.warn(warned := plan["warnings"])
             contents = contents_text(plan["revision"], plan["keys"], plan["bytes"])
             what = state_text(plan["backup"]) if plan["backup"] else f"the snapshot {file}"
             question = f"replace all data in {client.name} with {what} ({contents})"
+            steps, commands = machine_lines(client, "restore")
+            lines = [f"Plan: {question}.", *commands]
             if params.dry_run:
-                session.result({"schema": SCHEMA, **plan, "ms": 0.0}, [f"Plan: {question}."])
+                document = {"schema": SCHEMA, **plan, "ms": 0.0}
+                session.result({**document, "steps": steps} if steps else document, lines)
                 return
-            confirm(session, question, yes=False, no="nothing was changed")
+            if resumed and has_done(resumed, plan["sha256"], params.bump):
+                result = cast("RestoredSnapshot", {**plan, **resumed})
+            else:
+                if steps and not session.json:
+                    (session.done if given["yes"] else session.result)(plan, lines)
+                confirm(session, question, given["yes"], no="nothing was changed")
             params = replace(params, sha256=plan["sha256"])
-        result = run(params, "restoring")
+        result = result or run(params, "restoring")
     head, *lines = result_lines(client.name, result)
     if result["backup"]:
         head = f"{client.name} restored from {state_text(result['backup'])}"

@@ -9,9 +9,9 @@ from typing import Any
 
 import click
 
+from conclave.tools.cli.external.machine_plan import PLAN_OPTIONS, agreed_nodes
 from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.session import Session, pass_session
-from conclave.tools.cli.machine_plan import PLAN_OPTIONS, agreed_nodes
 from conclave.tools.cli.member_changes import changing, root_option
 from conclave.tools.cli.node_actions import (
     member_timeout_option,

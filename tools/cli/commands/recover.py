@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import click
 
-from conclave.cluster.model.recovery import check_plan
+from conclave.cluster.model.recovery import RECOVER_SCHEMA, check_plan
 from conclave.tools.cli.backup.output import plan_lines, result_lines, working
+from conclave.tools.cli.backup.resumption import resumed_result
 from conclave.tools.cli.deletion import confirm
+from conclave.tools.cli.external.machine_plan import is_connected, machine_lines
 from conclave.tools.cli.framework.chosen_cluster import connect
 from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.session import Session, pass_session
@@ -28,7 +30,8 @@ def recover_command(session: Session, dry_run: bool, yes: bool) -> None:
 
     All nodes restart with the whole log of the most up-to-date survivor, and keep their settings.
     The revision jumps ahead, and the history counts as compacted. The old stores are set aside.
-    After an interruption, run the command again.
+    After an interruption, run the command again. On a connected cluster, the plan has the commands
+    for each machine.
 
     If other commands are enough, the plan names them and nothing changes. The exit code is then 7
     if the cluster needs them to serve. It is 6 if no node has readable data.
@@ -37,19 +40,26 @@ def recover_command(session: Session, dry_run: bool, yes: bool) -> None:
 
     if session.cluster is None:
         session.require_settings()  # they may name the cluster
-    operations = Operations(connect(session, writes=not dry_run), conclave_command())
+    client = connect(session, writes=not dry_run)
+    operations = Operations(client, conclave_command())
+    if is_connected(client) and (resumed := resumed_result(session, client, dry_run, yes)):
+        document = {"schema": RECOVER_SCHEMA, "cluster": client.name, "plan": None}
+        session.done({**document, "result": resumed}, result_lines(client.name, resumed))
+        session.warn(resumed["warnings"])
+        return
     with working(session, "reading the stores"):
         planned = operations.recover(dry_run=True)
     plan, name = planned["plan"], planned["cluster"]
     lines, warned = (plan_lines(plan), plan["warnings"]) if plan else ([UNFINISHED], [])
+    steps, commands = machine_lines(client, "recover") if plan and plan["survivor"] else ([], [])
     if not session.json:
-        (session.done if yes and not dry_run else session.result)(planned, lines)
+        (session.done if yes and not dry_run else session.result)(planned, [*lines, *commands])
     session.warn(warned)
     if plan and not dry_run:
         check_plan(plan)
     if dry_run or (plan and not plan["needed"]):
         if session.json:
-            session.result(planned, ())
+            session.result({**planned, "steps": steps} if steps else planned, ())
         return
     confirm(session, f"recover {name}", yes, no="nothing was changed")
     with working(session, "recovering", INTERRUPTED):

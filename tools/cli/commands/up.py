@@ -27,7 +27,6 @@ from conclave.tools.cli.framework.session import Session
 from conclave.tools.cli.launch_progress import Launch, launch_cluster, ready_lines, up_document
 from conclave.tools.cli.options.setting_sources import naming_sources, preset_options
 from conclave.tools.cli.options.tls_options import warn_about_byte_order_marks
-from conclave.tools.cli.quick import EXTERNAL
 from conclave.tools.cli.reconfigure import changed_lines, check_rolling, reconfigure
 from conclave.tools.settings.click_types import means_latest
 from conclave.tools.settings.cluster_options.backups import backup_arguments
@@ -162,10 +161,7 @@ def reconnect(ctx: click.Context, name: str, notify_socket: str, *, attached: bo
             hint=f"use another name, or conclave connect {name}",
         )
     session, connection = ctx.ensure_object(Session), Connection(name, accepts_other=False)
-    if not connection.was_running:
-        connection.open(
-            dict.fromkeys((*EXTERNAL, "target", "allow_maintenance")), attached=attached
-        )
+    connection.reopen(attached=attached)
     status = connection.client.status()
 
     def announce() -> None:

@@ -42,6 +42,7 @@ from conclave.cluster.settings.config import (
 from conclave.cluster.settings.metrics_listen import check_new_metrics_port
 from conclave.tools.cli.external.access import Options, described, with_stored, with_variables
 from conclave.tools.cli.framework.session import Session
+from conclave.tools.cli.quick import EXTERNAL
 from conclave.tools.own_program import conclave_command
 from conclave.tools.settings.cluster_options.backups import check_backups, chosen_backups
 from conclave.tools.terminal.view.health_view import health_lines
@@ -112,6 +113,11 @@ class Connection:
         if config.backup_every_ms:
             self._check_backup_rights()
 
+    def reopen(self, *, attached: bool = False) -> None:
+        """Start the supervisor with the stored settings, unless it runs."""
+        if not self.was_running:
+            self.open(dict.fromkeys((*EXTERNAL, "target", "allow_maintenance")), attached=attached)
+
     def _hand_over(self, config: ClusterConfig, secrets: Secrets) -> bool:
         """End the running supervisor, and return whether it has started its successor."""
         wanted = {"settings": config.document(), "secrets": to_builtins(secrets, str_keys=True)}
@@ -168,6 +174,8 @@ class Connection:
                 else "it was not found in the target file"
             ):
                 self.warnings.append(f"{each.name} cannot be restarted: {reason}")
+        for name in sorted(machines.keys() - {each.name for each in cluster.members}):
+            self.warnings.append(f"{name} is in the target file, but not in the member list")
         return cluster, Secrets(password=file.password, machines=machines)
 
     def _is_stored(self, cluster: ExternalCluster) -> bool:
@@ -190,7 +198,8 @@ class Connection:
             if self._accepts_other:
                 return self._accepted(_successor_of(known, password))
         except Degraded:
-            if not self._is_stored(replace(cluster, allows_maintenance=stored.allows_maintenance)):
+            same = replace(cluster, allows_maintenance=stored.allows_maintenance)
+            if not self._is_stored(replace(same, etcd_path=stored.etcd_path)):
                 raise
         return known  # its health and its metrics say what is wrong
 

@@ -34,7 +34,7 @@ class TargetFile:
         self._names = {endpoint_of(url, secure=bool(files)): name for name, url in urls.items()}
         user, self.password = login_of(target) or ("", "")
         cluster = reached_at(urls.values(), files or ClientFiles(), options)
-        self.cluster = replace(cluster, user=user, target_file=path)
+        self.cluster = replace(cluster, user=user, target_file=path, etcd_path=target.etcd)
 
     def with_names(self, cluster: ExternalCluster) -> ExternalCluster:
         """Give the members their names in the file. Another member with such a name loses it."""

@@ -124,6 +124,10 @@ class Target(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tr
     """The user's password, as a variable: `"${ETCD_PASSWORD}"`."""
     password_file: str = ""
     """A file that contains the password, instead of `password`."""
+    etcd: str = ""
+    """An etcd of the members' minor release on this machine, with its `etcdutl` beside it.
+    `recover` and `snapshot restore` build the new stores with them. Default: that of
+    `CONCLAVE_ETCD`, or the one on `PATH`."""
     kubernetes: Kubernetes | None = None
     """The Kubernetes cluster, for members with `pod`."""
     abort: Abort = Abort()
@@ -243,4 +247,5 @@ def _with_absolute_paths(target: Target, folder: Path) -> Target:
     tls = target.tls
     if tls is not None:
         tls = Tls(cacert=absolute(tls.cacert), cert=absolute(tls.cert), key=absolute(tls.key))
-    return msgspec.structs.replace(target, tls=tls, password_file=absolute(target.password_file))
+    files = {name: absolute(getattr(target, name)) for name in ("password_file", "etcd")}
+    return msgspec.structs.replace(target, tls=tls, **files)

@@ -1,0 +1,237 @@
+"""The steps of `recover` and `snapshot.restore` on a connected cluster. Implements `Placement`.
+
+    copy the old stores here ─► build the new ones, as for local etcds ─► send them ─► commit
+                                                       stop ─► swap on each machine ─► start
+
+The ID in a machine's WAL shows whether it has its new store. So a new supervisor finds out what is
+left, and does not stop a member that already runs with it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import shutil
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
+from contextlib import asynccontextmanager, suppress
+from pathlib import Path, PurePath
+from typing import TypeVar
+
+from conclave.cluster.directories.space import check_room
+from conclave.cluster.engine.external.engine import ConnectedEngine
+from conclave.cluster.engine.external.tracker import Tracker
+from conclave.cluster.engine.external.view import database_of
+from conclave.cluster.engine.machines.probe import Probe
+from conclave.cluster.engine.stores.etcd import DATABASE
+from conclave.cluster.host.log_file import size_of
+from conclave.cluster.management.data.placement import Placement
+from conclave.cluster.management.machines.checks import check_machine, check_space
+from conclave.cluster.management.machines.starts import Starts
+from conclave.cluster.management.registry import NodeRegistry
+from conclave.cluster.model.errors import ClusterError, Unsafe
+from conclave.cluster.model.recovery import Replaced, command_for
+from conclave.cluster.operations.stores import intent
+from conclave.cluster.operations.stores.intent import Intent
+from conclave.cluster.operations.stores.next_step import Actual
+from conclave.cluster.settings.config import ClusterPaths, Identity
+from conclave.cluster.supervisor.supervisor import Supervisor
+
+T = TypeVar("T")
+
+
+class MachinePlacement(Placement):
+    """The steps of one cluster."""
+
+    installs_at_start = False
+
+    def __init__(
+        self,
+        supervisor: Supervisor,
+        engine: ConnectedEngine,
+        tracker: Tracker,
+        starts: Starts,
+        registry: NodeRegistry,
+        paths: ClusterPaths,
+    ) -> None:
+        self._supervisor = supervisor
+        self._engine = engine
+        self._tracker = tracker
+        self._starts = starts
+        self._registry = registry
+        self._paths = paths
+        self._copying = asyncio.Lock()
+        """A dry run does not wait for its turn, but uses the same directories."""
+        self._is_held = self._is_moved = self._has_waited = False
+        self._were_running: list[str] = []
+        self._failures: dict[str, ClusterError] = {}
+        """Of the last start, by name."""
+        self._delete_copies(each.name for each in engine.view.monitor.cluster.members)
+
+    @property
+    def _names(self) -> list[str]:
+        return list(self._engine.view.seen)
+
+    # Before the commit.
+
+    @asynccontextmanager
+    async def readable(self, *, is_recovery: bool) -> AsyncIterator[None]:
+        """Check the machines, and copy the stores that no quorum vouches for."""
+        async with self._copying:
+            names, view = self._names, self._engine.view
+            for name in names:
+                self._engine.control(name)
+            if not self._is_held:
+                await self._tracker.refresh()
+                await view.certificates.check_return("the members")
+            found = await _on_each(names, self._look)
+            serves = not self._is_held and self._supervisor.health.ready()
+            wanted = [name for name in names if not (serves and view.member(name).responds)]
+            for name in wanted if is_recovery else ():
+                self._check_not_in_memory(name, found[name])
+            wanted = [name for name in wanted if found[name].store_bytes]
+            needed = sum(found[name].store_bytes for name in wanted)
+            check_room("the copies of the members' stores", self._paths.data, needed)
+            try:
+                await _on_each(wanted, self._fetch)
+                if is_recovery and not serves:
+                    sizes = [size_of(self._paths.database(name) / DATABASE) for name in wanted]
+                    sizes += [database_of(view.member(name))[1] for name in names]
+                    for name in names:
+                        check_space(name, found[name], max(sizes))
+                yield
+            finally:
+                await asyncio.to_thread(self._delete_copies, names)
+
+    async def _look(self, name: str) -> Probe:
+        """The polls notice a stop only later, so they cannot confirm the commands after one."""
+        if self._is_held:
+            return await self._engine.control(name).reach()
+        return await check_machine(self._engine, name)
+
+    def _check_not_in_memory(self, name: str, found: Probe) -> None:
+        if found.is_running and found.holds_deleted:
+            save = command_for(self._supervisor.config.name, "snapshot save FILE")
+            raise Unsafe(
+                f"the files of {name} were deleted while it ran, so a stop would lose its data",
+                hint=f"{save}, and restore that; or stop {name} to give its data up",
+            )
+
+    async def _fetch(self, name: str) -> None:
+        await self._engine.control(name).fetch(self._paths.database(name))
+
+    def _delete_copies(self, names: Iterable[str]) -> None:
+        """They have all keys of the cluster."""
+        for name in names:
+            shutil.rmtree(self._paths.database(name), ignore_errors=True)
+
+    async def check_room(self, database_bytes: int) -> None:
+        for name, found in (await _on_each(self._names, self._look)).items():
+            check_space(name, found, database_bytes)
+
+    async def deliver(self, folder: Path) -> None:
+        names, control = self._names, self._engine.control
+        await self.check_room(size_of(folder / names[0] / "db" / DATABASE))
+        try:
+            await _on_each(names, lambda name: control(name).send(folder / name / "db" / "member"))
+        except ClusterError:
+            await _on_each(names, lambda name: control(name).discard())
+            raise
+
+    async def stop(self) -> None:
+        wanted = intent.pending(self._paths)
+        new_ids = dict(wanted.new.members) if wanted else {}
+        self._were_running, self._has_waited = [], False
+
+        async def stop(name: str) -> None:
+            control = self._engine.control(name)
+            if (found := await control.reach()).member_id == new_ids.get(name):
+                return
+            if found.is_running:
+                self._supervisor.events.append("node.stopping", name)
+                self._were_running += [name] if found.has_store else []
+            await control.stop()
+
+        await _on_each(self._names, stop)
+        self._is_held, self._is_moved = True, False
+
+    async def resume(self) -> None:
+        self._is_held = False
+        with suppress(ClusterError):  # the caller has the first error
+            await _on_each(self._were_running, self._starts.launch)
+
+    # After it.
+
+    def observe(self, wanted: Intent) -> Actual:
+        return Actual(
+            is_held=self._is_held,
+            is_moved=self._is_moved,
+            is_starting=not self._has_waited,
+            is_hopeless=self._has_waited,
+        )
+
+    async def move(self, wanted: Intent) -> None:
+        assert wanted.result is not None  # a connected cluster has no saved states
+        aside = PurePath(wanted.result["set_aside"]).name
+
+        async def move(name: str) -> None:
+            control, member_id = self._engine.control(name), wanted.new.member_id(name)
+            if (found := await control.reach()).member_id != member_id:
+                if found.new_member_id != member_id:
+                    await control.send(intent.committed(self._paths) / name / "db" / "member")
+                await control.swap(aside)
+
+        self._is_held = False  # after a failure, an owner may start a member again
+        await _on_each(wanted.new.names, move)
+        self._is_held = self._is_moved = True
+
+    async def adopt(self, wanted: Intent) -> None:
+        intent.record_revision(self._paths, wanted)
+        self._engine.adopt(wanted.new)
+        self._registry.adopt(Identity(wanted.new.cluster_id, ()), "")
+        self._tracker.update()
+        self._is_held = self._is_moved = self._has_waited = False
+
+    async def start(self) -> None:
+        self._failures = {}
+        await self._unless_failed(self._starts.launch)
+
+    async def wait(self, is_over: Callable[[], bool]) -> list[str]:
+        def lacks_quorum() -> bool:
+            return 2 * len(self._failures) >= len(self._names)
+
+        starts = self._starts
+        await self._unless_failed(lambda e: starts.await_service(e, lacks_quorum=lacks_quorum))
+        self._supervisor.check_not_stopping()
+        await self._tracker.refresh()
+        self._has_waited = True
+        return [f"{name}: {error.message}" for name, error in self._failures.items()]
+
+    async def _unless_failed(self, act: Callable[[str], Awaitable[None]]) -> None:
+        async def note_failure(name: str) -> None:
+            try:
+                await act(name)
+            except ClusterError as error:
+                self._failures[name] = error
+
+        await _on_each([e for e in self._names if e not in self._failures], note_failure)
+
+    def tell_of_old(self, error: ClusterError, result: Replaced) -> None:
+        error.data = {**error.data, "set_aside": result["set_aside"], "undo": ""}
+        recover = command_for(self._supervisor.config.name, "recover")
+        if not self._has_waited:
+            error.message += (
+                f"; '{result['operation']}' is unfinished, and the supervisor keeps trying"
+            )
+            error.hint = "; ".join(filter(None, (error.hint, f"to wait for its end: {recover}")))
+            return
+        causes = "".join(f"\n{name}: {each.message}" for name, each in self._failures.items())
+        error.message += f"; the old data is in {result['set_aside']} on each machine{causes}"
+        error.hint = (
+            f"remove the cause, then {command_for(self._supervisor.config.name, 'start all')}"
+        )
+
+
+async def _on_each(names: Iterable[str], act: Callable[[str], Awaitable[T]]) -> dict[str, T]:
+    """Act on all machines at once. The first error is raised only when all have ended."""
+    tasks = {name: asyncio.ensure_future(act(name)) for name in names}
+    await asyncio.gather(*tasks.values(), return_exceptions=True)
+    return {name: task.result() for name, task in tasks.items()}

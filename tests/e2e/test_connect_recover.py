@@ -1,0 +1,138 @@
+"""`recover` and `snapshot restore` on a connected cluster of real etcds."""
+
+import shutil
+
+import pytest
+
+from conclave.node.proto import rpc
+from tests.support.connected import await_health
+from tests.support.etcd_choice import chosen_etcd, packaged
+from tests.support.loopback_etcd import LoopbackEtcd, etcd_with_keys, new_home
+from tests.support.polling import until
+
+pytestmark = pytest.mark.e2e
+etcd = pytest.fixture(etcd_with_keys)
+home = pytest.fixture(new_home)
+
+
+def revision_of(etcd):
+    with etcd.client() as client:
+        return client.linearizable_header().revision
+
+
+def test_quorum_is_recovered_from_the_survivor_and_a_snapshot_is_restored(etcd, home, tmp_path):
+    etcd.connect(home)
+    saved = etcd.keys("c")
+    home.done("snapshot", "save", str(tmp_path / "old.db"))
+    etcd.put(5, b"later")
+    keys, revision = etcd.keys("c"), revision_of(etcd)
+    etcd.lose_disk("a", "b")
+    etcd.run("a", "start")  # its owner does that, and it founds an empty cluster
+    pids = [*map(etcd.pid, etcd.names)]
+
+    unasked = home("recover")
+    assert (unasked.returncode, [*map(etcd.pid, etcd.names)]) == (2, pids)
+    assert "Plan: take c" in unasked.stdout
+    assert "etcd-service' stop" in unasked.stdout
+    home.done("recover", "--yes")
+
+    assert all(etcd.keys(name) == keys for name in etcd.names)
+    assert (recovered := revision_of(etcd)) > revision + 10**8
+    assert len([*etcd.data_dir("c").glob("set-aside/recover-*/member/snap/db")]) == 1
+    assert home.client("prod").health()["state"] == "healthy"
+
+    home.done("snapshot", "restore", str(tmp_path / "old.db"), "--yes")
+
+    assert all(etcd.keys(name) == saved for name in etcd.names)
+    assert revision_of(etcd) > recovered
+    assert not [*home.directory.rglob("*.wal")]
+    await_health(home, "healthy")
+
+
+@pytest.mark.long
+def test_first_member_that_returns_empty_with_the_same_ids_is_not_the_survivor(tmp_path, home):
+    """kubeadm founds a cluster with one member. Without data, its flags give the same IDs again."""
+    with LoopbackEtcd(tmp_path / "etcd", program=chosen_etcd().path, grown=True) as etcd:
+        etcd.put(50)
+        keys, ids = etcd.keys("c"), etcd.member_ids()
+        etcd.connect(home)
+        etcd.lose_disk("a", "b")
+        until(lambda: home.client("prod").health()["state"] == "unavailable", "the outage")
+        etcd.run("c", "kill")
+        for _ in range(3):  # each start raises its term
+            etcd.run("a", "kill")
+            etcd.run("a", "start")
+            etcd.await_service("a")
+        with etcd.client("a") as client:
+            assert client.put(rpc.PutRequest(key=b"new")).header.member_id == ids["a"]
+        assert len(home.client("prod").health()["members"]) == 3
+
+        assert "of a cluster that it has founded alone" in home.done("recover", "--yes")
+
+        assert all(etcd.keys(name) == keys for name in etcd.names)
+
+
+@pytest.mark.long
+def test_recovery_says_that_a_backup_is_newer(etcd, home, tmp_path):
+    etcd.connect(home, "--backup-to", str(tmp_path / "backups"), "--backup-every", "1h")
+    etcd.keys("c")
+    etcd.run("c", "stop")
+    etcd.put(30, b"later")
+    keys = etcd.keys("a")
+
+    def is_saved():
+        status = home.document("snapshot", "status", "latest")
+        return status.get("keys") == len(keys)
+
+    until(is_saved, "the backup", 60)
+    etcd.lose_disk("a", "b")
+
+    planned = home("recover", "--dry-run")
+    assert "a backup is newer" in planned.stderr
+    assert "conclave snapshot restore latest -c prod" in planned.stderr
+    home.done("snapshot", "restore", "latest", "--yes")
+    assert etcd.keys("c") == keys
+
+
+@pytest.mark.long
+def test_survivors_that_differ_are_left_to_the_user(tmp_path, home):
+    with LoopbackEtcd(tmp_path / "etcd", 5, program=chosen_etcd().path) as etcd:
+        with etcd.client() as client:
+            client.put(rpc.PutRequest(key=b"secret", value=b"the right value"))
+        etcd.connect(home)
+        for name in "de":
+            etcd.keys(name)
+            etcd.run(name, "stop")
+        etcd.lose_disk(*"abc")
+        database = etcd.data_dir("d") / "member/snap/db"
+        database.write_bytes(database.read_bytes().replace(b"the right", b"the wrong"))
+
+        refused = home("recover", "--yes")
+        assert refused.returncode == 7
+        assert "cannot choose a survivor: the data of" in refused.stderr
+        assert not any(map(etcd.pid, etcd.names))
+        (etcd.data_dir("d") / "member").rename(etcd.data_dir("d") / "wrong")
+        home.done("recover", "--yes")
+
+        assert etcd.keys("d") == {b"secret": b"the right value"}
+
+
+@pytest.mark.long
+def test_checks_fail_before_anything_is_changed(etcd, home, tmp_path):
+    other = shutil.copy(packaged("etcd"), tmp_path / "etcd-3.5.1")
+    away = {"via": "ssh -F /dev/null -o ProxyCommand=false b"}
+    etcd.connect(home, changes={"b": away})
+    home.done("snapshot", "save", str(tmp_path / "old.db"))
+    restore = "snapshot", "restore", str(tmp_path / "old.db"), "--yes"
+    pids = [*map(etcd.pid, etcd.names)]
+
+    assert "cannot act on b: no response via ssh" in home(*restore).stderr
+    file = etcd.target_file()
+    file.write_text(f"{file.read_text()}etcd: {other}\n")
+    home.done("connect", "prod")
+    is_same = chosen_etcd().release.minor == "3.5"
+    assert ("etcdutl" if is_same else "the members run etcd") in home(*restore, "--dry-run").stderr
+    assert "No recovery is needed" in home.done("recover", "--yes")
+
+    assert [*map(etcd.pid, etcd.names)] == pids
+    assert [each.name for each in etcd.data_dir("a").iterdir()] == ["member"]

@@ -1,0 +1,23 @@
+"""Completes the recovery or the restore of a connected cluster whose supervisor has exited."""
+
+from __future__ import annotations
+
+from typing import cast
+
+from conclave.cluster.client.client import ClusterClient
+from conclave.cluster.model.recovery import Replaced
+from conclave.tools.cli.backup.output import working
+from conclave.tools.cli.external.machine_plan import reconnect
+from conclave.tools.cli.framework.session import Session
+
+GOES_ON = "interrupted, but the supervisor goes on; to wait for its end: conclave recover"
+
+
+def resumed_result(
+    session: Session, client: ClusterClient, dry_run: bool, yes: bool
+) -> Replaced | None:
+    """Start the supervisor unless it runs; None = it has found no such operation unfinished."""
+    if {"recover", "restore"}.isdisjoint(reconnect(session, client, dry_run=dry_run, yes=yes)):
+        return None
+    with working(session, "completing the unfinished operation", GOES_ON):
+        return cast("Replaced", client.call("install"))
