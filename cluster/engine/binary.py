@@ -34,11 +34,6 @@ class Release(NamedTuple):
     numbers: tuple[int, ...]
     text: str
 
-    @property
-    def minor(self) -> str:
-        """Such as "3.5"."""
-        return f"{self.numbers[0]}.{self.numbers[1]}"
-
 
 class Etcd(NamedTuple):
     """A program that can be a member."""
@@ -51,6 +46,11 @@ def minor_of(version: str) -> tuple[int, ...]:
     """(3, 5) for "3.5.21"; () = it is not a version."""
     found = re.match(r"(\d{1,6})\.(\d{1,6})", version, re.ASCII)
     return tuple(map(int, found.groups())) if found else ()
+
+
+def minor_text(minor: tuple[int, ...]) -> str:
+    """The reverse of `minor_of`."""
+    return ".".join(map(str, minor))
 
 
 def find_etcd(wanted: str) -> Etcd:

@@ -30,7 +30,7 @@ from conclave.cluster.engine.own import Engine, Fork
 from conclave.cluster.engine.stores.etcd_log import join_refusal, start_refusal
 from conclave.cluster.faults.fault import CpuFault, InjectedFault, PauseFault
 from conclave.cluster.model.document import StatusDocument
-from conclave.cluster.model.errors import BadRequest, Conflict, StartFailed
+from conclave.cluster.model.errors import BadRequest, StartFailed
 from conclave.cluster.model.names import node_number
 from conclave.cluster.model.state import State
 from conclave.cluster.observe.login import Login
@@ -113,6 +113,8 @@ class EtcdEngine(Engine):
         """The last process of each member that was started, by ID."""
         self._observers: dict[int, Observer] = {}
         """Observers of running members, by ID."""
+        self._releases: dict[str, str] = {}
+        """Of each node's latest process, by name. They differ during an upgrade."""
         self._refusals: dict[str, str] = {}
         """Why the next process of a node must not run etcd, by name."""
         self._observing: set[asyncio.Task[None]] = set()
@@ -126,19 +128,15 @@ class EtcdEngine(Engine):
         return Identity(cluster_id([member for _, member in members]), members)
 
     def check_settings(self, config: ClusterConfig) -> None:
-        """Another program must be of the same minor release, so that the old one can return."""
         known = self._programs.get(config.etcd_path)
         etcd = self._etcd if known and known[0] == self._etcd else find_etcd(config.etcd_path)
-        if (new := etcd.release.minor) != (old := self._etcd.release.minor):
-            raise Conflict(
-                f"etcd cannot change from {old} to {new} while the cluster runs: the old program "
-                "may not open a member's data again",
-                hint=f"use another release of etcd {old}, or follow etcd's upgrade guide",
-            )
         flags = flags_of(etcd.path)
         chosen_flags(config, flags)
         check_timeouts(config)
         self._programs[config.etcd_path] = etcd, flags
+
+    def release_with(self, config: ClusterConfig) -> str:
+        return self._programs[config.etcd_path][0].release.text
 
     def use(self, config: ClusterConfig) -> None:
         self._etcd = self._programs[config.etcd_path][0]
@@ -182,6 +180,7 @@ class EtcdEngine(Engine):
             peer_socket=_peer_socket(name),
         )
         etcd, flags = self._programs[config.etcd_path]
+        self._releases[name] = etcd.release.text
         arguments = command(
             etcd.path,
             config,
@@ -250,7 +249,7 @@ class EtcdEngine(Engine):
         """Start an observer, whose reports replace those that etcd does not write."""
         reader, writer = os.pipe2(os.O_CLOEXEC | os.O_NONBLOCK)
         os.close(child.report)
-        node.version = self._etcd.release.text
+        node.version = self._releases[node.name]
         if refusal := self._refusals.pop(node.name, ""):
             _write_report(writer, "quarantined", reason=refusal)
         if self._client_links:

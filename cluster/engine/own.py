@@ -99,6 +99,10 @@ class Engine(Protocol):
         """
         return
 
+    def release_with(self, config: ClusterConfig) -> str:
+        """The release of etcd that checked settings would run; "" = they do not choose one."""
+        return ""
+
     def use(self, config: ClusterConfig) -> None:
         """Called when checked settings have become those of the cluster."""
         return

@@ -9,8 +9,9 @@ also accepted while the NOSPACE alarm is on.
 
 from __future__ import annotations
 
+import json
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 
 from conclave.cluster.model.errors import USER_NAME_EMPTY, ClusterError, Degraded, NotReady
 from conclave.cluster.model.hints import AS_ROOT
@@ -111,6 +112,15 @@ class Members:
                 return client.has_auth()
         except ClientError as error:
             raise _refusal("read the status of authentication", error, repeatable=True) from error
+
+    def cluster_version(self, endpoint: str) -> str:
+        """etcd's cluster version, by one member; "" = its port does not tell."""
+        from conclave.node.client.http import http_get  # only an upgrade needs it
+
+        with suppress(ClientError, OSError, ValueError, LookupError, TypeError):
+            _, page = http_get(endpoint, "/version", self._tls, PROBE_TIMEOUT_S, bytes_max=4096)
+            return str(json.loads(page)["etcdcluster"])
+        return ""
 
     def move_leader(self, endpoint: str, member_id: int, timeout_s: float) -> None:
         """Ask the leader at `endpoint` to transfer leadership.

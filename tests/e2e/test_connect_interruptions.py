@@ -106,13 +106,22 @@ def test_replacement_of_all_stores_is_completed(etcd, home, tmp_path, command, s
         etcd.put(3, b"later")
     else:
         etcd.lose_disk("a", "b")
-    # Commands run on all machines at once, so `a` waits until the others are ahead.
-    later = "sleep 1 && [ -d ../c/data/{} ]".format
+    saved = f"{home.client('prod').status()['directory']}/saved"
+
+    def once_c_has(entry, file, checks):
+        """Commands run on all machines at once. So one `check` of `a` waits until `c` is ahead."""
+        count = f"ls '{saved}'/{file} && echo >>count && [ $(wc -l <count) = {checks} ]"
+        wait = f"timeout 20 sh -c 'until [ -d ../c/data/{entry} ]; do sleep 0.1; done'"
+        return f"{count} && {wait}"
+
     points = {
         "stopping": ("stop", "sleep 1"),
-        "sending": ("check", later("member.new")),
+        "sending": ("check", once_c_has("member.new", ".scratch-*/intent.json", 2)),
         "committed": ("check", recorded(home, ".operation")),
-        "moving": ("check", f"{recorded(home, '.operation')} && {later('set-aside')}"),
+        "moving": (
+            "check",
+            once_c_has("set-aside", ".operation", 3 if command == "restore" else 1),
+        ),
         "adopted": ("start",),
         "starting": ("start", "sleep 2"),
     }

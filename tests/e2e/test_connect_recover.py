@@ -6,7 +6,7 @@ import pytest
 
 from conclave.node.proto import rpc
 from tests.support.connected import await_health
-from tests.support.etcd_choice import chosen_etcd, packaged
+from tests.support.etcd_choice import chosen_etcd, is_before, packaged
 from tests.support.loopback_etcd import LoopbackEtcd, etcd_with_keys, new_home
 from tests.support.polling import until
 
@@ -130,7 +130,7 @@ def test_checks_fail_before_anything_is_changed(etcd, home, tmp_path):
     file = etcd.target_file()
     file.write_text(f"{file.read_text()}etcd: {other}\n")
     home.done("connect", "prod")
-    is_same = chosen_etcd().release.minor == "3.5"
+    is_same = is_before(3, 6)
     assert ("etcdutl" if is_same else "the members run etcd") in home(*restore, "--dry-run").stderr
     assert "No recovery is needed" in home.done("recover", "--yes")
 

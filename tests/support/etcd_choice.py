@@ -10,6 +10,8 @@ from functools import cache
 from importlib.util import find_spec
 from pathlib import Path
 
+import pytest
+
 from conclave.cluster.engine.binary import VARIABLE, Etcd, find_etcd
 from conclave.cluster.model.errors import StartFailed
 
@@ -31,6 +33,14 @@ def chosen(program):
     """A program of the chosen release. Some distributions install etcd without its tools."""
     beside = os.path.dirname(os.path.realpath(chosen_etcd().path))
     return Path(shutil.which(program, path=beside) or packaged(program))
+
+
+def built(minor):
+    """The etcd of a minor release such as "3.6", if `make test-connect` has built it."""
+    path = Path(__file__).parents[2] / ".cache/etcd" / minor / "etcd"
+    if not path.exists():
+        pytest.skip(f"needs etcd {minor}: make .cache/etcd/{minor}/etcd")
+    return str(path)
 
 
 def is_before(*release):

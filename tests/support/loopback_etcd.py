@@ -173,6 +173,7 @@ class LoopbackEtcd:
                 **{action: f"{quote(self.service(name))} {action}" for action in ACTIONS},
                 "start_timeout": "3s",
                 "data_dir": str(self.data_dir(name)),
+                "version": f"{quote(str(self.folder / name / 'etcd'))} --version",
                 "logs": f"tail -n 100 {quote(str(self.folder / name / 'log'))}",
                 **(changes or {}).get(name, {}),
             }

@@ -181,10 +181,21 @@ class ConnectedEngine(ExternalEngine[ExternalCluster]):
 
     def control(self, name: str) -> Control:
         """The machine of a member. Raises `BadRequest` unless `can_repair` has no objection."""
-        from conclave.cluster.engine.machines.control import Control  # few connections need it
-
         if reason := self.can_repair(name):
             raise BadRequest(f"cannot act on {name}: {reason}", hint=self.check_hint)
+        return self._control(name)
+
+    async def next_release(self, name: str) -> str:
+        """The release with which a member would start; "" = the target file does not tell."""
+        return await self._control(name).release() if self._machine(name) else ""
+
+    def releases(self) -> list[str]:
+        """Those that the members have reported last."""
+        return [each.version for each, _ in self.view.seen.values()]
+
+    def _control(self, name: str) -> Control:
+        from conclave.cluster.engine.machines.control import Control  # few connections need it
+
         machine, log = self._secrets.machines[name], self._paths.log(name)
         return Control(name, machine, log, self._secrets.password, self.check_hint)
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import os
-import shutil
+import re
 import tarfile
 import time
 from collections.abc import Awaitable
@@ -18,6 +18,7 @@ from tempfile import TemporaryFile
 from typing import IO, Any, Final
 
 from conclave.cluster.engine.machines import scripts
+from conclave.cluster.engine.machines.archive import pack, unpack
 from conclave.cluster.engine.machines.machine import Machine
 from conclave.cluster.engine.machines.probe import Probe, parse
 from conclave.cluster.host.log_file import last_lines, plain_lines, size_of
@@ -28,6 +29,7 @@ from conclave.cluster.process.password import erase, masked
 from conclave.cluster.process.shell import COMMAND_S, CommandFailed, Shell
 from conclave.progress import report
 
+RELEASE: Final = re.compile(r"(?<![\d.])3\.\d+\.\d+(?![\d.])")
 OUTPUT_BYTES_MAX: Final = 1 << 20
 EXIT_S: Final = 60.0
 """Time for a member to exit after its `stop` command has returned."""
@@ -64,6 +66,14 @@ class Control:
         if not (found := await self.probe()).is_reachable:
             raise ClusterError(f"cannot act on {self.name}: {found.error}", hint=self._hint)
         return found
+
+    async def release(self) -> str:
+        """The release of etcd that `start` would run; "" = unknown."""
+        output = ""
+        if text := self.machine.commands.get("version"):
+            with suppress(CommandFailed):
+                output = await self._run(text)
+        return found[0] if (found := RELEASE.search(output)) else ""
 
     async def stop(self) -> None:
         """Run `stop` even if there is no process, because its owner may be about to start one."""
@@ -109,7 +119,7 @@ class Control:
         """Copy a local directory `member` beside the machine's own."""
         found = await self.reach()
         with TemporaryFile(dir=store.parent) as archive:
-            packing = asyncio.to_thread(_pack, store, archive)
+            packing = asyncio.to_thread(pack, store, archive)
             await self._reporting(packing, f"packing the store of {self.name}")
             text = scripts.receive(self.machine.data_dir, found.user)
             await self._transfer(f"send its store to {self.name}", text, archive, stdin=archive)
@@ -131,11 +141,12 @@ class Control:
     async def fetch(self, directory: Path) -> None:
         """Copy the machine's store into a local data directory."""
         make_folder(directory)
+        directory.chmod(0o700)
         with TemporaryFile(dir=directory) as archive:
             what, text = f"copy the store of {self.name}", scripts.pack(self.machine.data_dir)
             await self._transfer(what, text, archive, stdout=archive)
             try:
-                unpacking = asyncio.to_thread(_unpack, archive, directory)
+                unpacking = asyncio.to_thread(unpack, archive, directory)
                 await self._reporting(unpacking, f"unpacking the store of {self.name}")
             except (tarfile.TarError, EOFError) as error:
                 hint = "check that the login on its machine prints nothing"
@@ -185,23 +196,3 @@ def _around_failure(lines: list[str]) -> list[str]:
     marks = ('"level":"fatal"', '"level":"panic"', "panic: ")
     failures = [line for line in lines if any(mark in line for mark in marks)]
     return failures[-1:] or lines[-LOG_LINES:]
-
-
-def _pack(store: Path, archive: IO[bytes]) -> None:
-    with tarfile.open(fileobj=archive, mode="w:gz", compresslevel=1) as packed:
-        for each in sorted(store.iterdir()):
-            packed.add(each, each.name)
-    archive.seek(0)
-
-
-def _unpack(archive: IO[bytes], directory: Path) -> None:
-    """Only regular files of a store are taken, so the archive cannot write anywhere else."""
-    archive.seek(0)
-    with tarfile.open(fileobj=archive, mode="r|gz") as packed:
-        for entry in packed:
-            *parents, name = entry.name.split("/")
-            content = packed.extractfile(entry) if entry.isfile() else None
-            if content and parents in (["member", "wal"], ["member", "snap"]):
-                directory.joinpath(*parents).mkdir(mode=0o700, parents=True, exist_ok=True)
-                with directory.joinpath(*parents, name).open("wb") as file:
-                    shutil.copyfileobj(content, file)

@@ -21,7 +21,7 @@ class Machine(msgspec.Struct, frozen=True, kw_only=True):
     shell: tuple[str, ...] = LOCAL
     sudo: bool = False
     commands: dict[str, str] = {}
-    """`check`, and perhaps `stop`, `start`, `logs` and `settings`; all without sudo."""
+    """`check`, and perhaps `stop`, `start`, `logs`, `version` and `settings`; all without sudo."""
     shown: dict[str, str] = {}
     """The same with the names of variables instead of their values."""
     start_timeout_s: float = COMMAND_S

@@ -67,7 +67,7 @@ class MachineSteps(Steps):
         found = await check_machine(self._engine, name)
         others = [each for each, _ in self._engine.view.seen.values() if each.responds]
         check_space(name, found, max((database_of(each)[1] for each in others), default=0))
-        await self._engine.view.certificates.check_return(name)
+        await self._starts.check_return([name])
 
     async def check_quorum(self, name: str) -> None:
         """The others must commit the removal, and then serve alone. A member that merely runs may

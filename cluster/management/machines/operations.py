@@ -35,7 +35,7 @@ class ConnectedOperations:
         assert isinstance(engine, ConnectedEngine)
         self._commands, self._engine, self._tracker = commands, engine, tracker
         ConnectedMaintenance(commands, engine, tracker, requests, transfers, fork, turns)
-        self._starts = starts = Starts(commands, engine, tracker, turns)
+        self._starts = starts = Starts(commands, engine, tracker, requests, turns)
         self.member_steps = MachineSteps(commands.supervisor, engine, tracker, starts, transfers)
 
     def placement(self, registry: NodeRegistry, paths: ClusterPaths) -> MachinePlacement:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from typing import Final
 
@@ -13,6 +13,8 @@ from conclave.cluster.engine.machines.probe import Probe
 from conclave.cluster.host.deadline import Deadline
 from conclave.cluster.management.commands import Commands, Result
 from conclave.cluster.management.machines.checks import check_machine
+from conclave.cluster.management.members.requests import Requests
+from conclave.cluster.management.members.upgrade import check_member
 from conclave.cluster.management.params import Start
 from conclave.cluster.model.errors import Conflict, StartFailed, WaitTimeout
 from conclave.cluster.model.recovery import command_for
@@ -20,6 +22,7 @@ from conclave.cluster.operations.turns import Turns
 from conclave.cluster.supervisor.supervisor import OUTSIDE_START_MS
 from conclave.cluster.supervisor.table import Node
 from conclave.progress import report
+from conclave.wording import listed
 
 PROBE_MS: Final = 1_000
 """Time between two looks at the machine. Each may cost a login."""
@@ -31,12 +34,18 @@ class Starts:
     """Registers the command."""
 
     def __init__(
-        self, commands: Commands, engine: ConnectedEngine, tracker: Tracker, turns: Turns
+        self,
+        commands: Commands,
+        engine: ConnectedEngine,
+        tracker: Tracker,
+        requests: Requests,
+        turns: Turns,
     ) -> None:
         self._commands = commands
         self._supervisor = commands.supervisor
         self._engine = engine
         self._tracker = tracker
+        self._requests = requests
         commands.register(start=lambda params: turns.run("start", lambda: self._start(params)))
 
     async def check(self, name: str) -> bool:
@@ -58,9 +67,15 @@ class Starts:
             if found.cluster_id != self._engine.cluster_id:
                 problem = f"{directory} has the data of another cluster, {found.cluster_id:x}"
         else:
-            await self._engine.view.certificates.check_return(name)
+            await self.check_return([name])
             return True
         raise Conflict(problem, hint=command_for(cluster, f"replace {name}"))
+
+    async def check_return(self, names: Sequence[str]) -> None:
+        """Check that the certificates and their releases let these members join the others."""
+        await self._engine.view.certificates.check_return(listed(names))
+        for name in names:
+            await check_member(self._requests, self._engine, name)
 
     async def _start(self, params: Start) -> Result:
         await self._tracker.refresh()

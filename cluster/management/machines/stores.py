@@ -81,7 +81,7 @@ class MachinePlacement(Placement):
                 self._engine.control(name)
             if not self._is_held:
                 await self._tracker.refresh()
-                await view.certificates.check_return("the members")
+                await self._starts.check_return(names)
             found = await _on_each(names, self._look)
             serves = not self._is_held and self._supervisor.health.ready()
             wanted = [name for name in names if not (serves and view.member(name).responds)]

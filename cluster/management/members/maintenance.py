@@ -31,6 +31,7 @@ from conclave.cluster.management.commands import Commands, Result
 from conclave.cluster.management.members.gain import Gain
 from conclave.cluster.management.members.requests import Requests
 from conclave.cluster.management.members.transfers import Transfers
+from conclave.cluster.management.members.upgrade import check_member, check_release
 from conclave.cluster.management.rolling import Rolling
 from conclave.cluster.model.errors import BadRequest, ClusterError, Unsafe, WaitTimeout
 from conclave.cluster.model.params import Params
@@ -167,6 +168,8 @@ class ConnectedMaintenance:
         rolling = self._rolling(params, "restarted")
         for subject in rolling.subjects:
             self._engine.process_of(subject.name)
+        for subject in rolling.subjects:
+            await check_member(self._requests, self._engine, subject.name)
 
         async def restart(node: Node) -> bool:
             nodes, was_down = self._supervisor.nodes, node.state is State.EXITED
@@ -176,12 +179,26 @@ class ConnectedMaintenance:
                 await rolling.check(node)
                 await rolling.hand_over(node, self._transfer)
             report(f"restarting {node.name}", 0)
+            releases = self._engine.releases()
             await self._stop_and_start(node, was_down=was_down)
             if not was_down or nodes.voters_up + 1 >= nodes.quorum_needed:
                 await self._await_return(rolling, node)
+                await self._check_new_release(node.name, releases)
             return True
 
         return await rolling.run(restart)
+
+    async def _check_new_release(self, name: str, before: list[str]) -> None:
+        """Without a `version` command, only the restarted member shows its release. The others
+        then stay as they are."""
+        try:
+            await check_release(
+                self._requests, before, "it", self._engine.view.member(name).version
+            )
+        except ClusterError as error:
+            error.message = error.message.replace("would run", "now runs", 1)
+            error.hint = f"give {name} another release, and restart it; {error.hint}"
+            raise
 
     def _check_restart(self, params: api.RestartNodes) -> None:
         if not params.rolling:

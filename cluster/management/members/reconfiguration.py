@@ -142,6 +142,11 @@ class Reconfiguration:
         if not needs_restart(old, new):
             return
         await asyncio.to_thread(self._commands.engine.check_settings, new)
+        if release := self._commands.engine.release_with(new):
+            from conclave.cluster.management.members.upgrade import check_release  # few need it
+
+            versions = [node.version for node in self._supervisor.nodes]
+            await check_release(self._requests, versions, "the nodes", release)
         if new.quota_backend_bytes != old.quota_backend_bytes:
             await self._check_quota(_quota_bytes(new))
         supervisor = self._supervisor

@@ -71,6 +71,16 @@ class Requests:
         request = (await self.client()).database_bytes
         return await asyncio.to_thread(request, node.direct_endpoint, CALL_S, node.member_id)
 
+    async def cluster_version(self) -> str:
+        """etcd's cluster version, by the first serving voter that tells; "" = none does."""
+        request = (await self.client()).cluster_version
+        for node in self._supervisor.nodes.serving:
+            if not node.learner and (
+                found := await asyncio.to_thread(request, node.direct_endpoint)
+            ):
+                return found
+        return ""
+
     async def ask(
         self,
         request: Callable[[Members, list[str]], T],

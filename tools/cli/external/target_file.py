@@ -86,6 +86,7 @@ class TargetFile:
             commands={
                 **commands,
                 "logs": str(member.logs or preset.logs),
+                "version": str(member.version or preset.version),
                 "settings": preset.settings,
             },
             shown={action: masked(hide(text), self.password) for action, text in commands.items()},

@@ -84,6 +84,9 @@ class Member(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tr
     """Cuts the network between this member and the others."""
     restore: str = ""
     """Undoes `cut`. Must be safe to run if the network is not cut."""
+    version: str = ""
+    """Prints the release that `start` would run, such as `etcd --version`. With it, a skipped or
+    an older release is refused before the member stops. `unit` and `static_pod` provide it."""
     logs: str = ""
     """Prints the end of the member's log, for the error of a failed `start` or `replace`."""
 

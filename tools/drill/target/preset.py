@@ -56,6 +56,8 @@ class Preset(NamedTuple):
     """Prints the end of the member's log."""
     settings: str = ""
     """Prints its flags, variables and mounts, as far as they can be found."""
+    version: str = ""
+    """Prints the release that `start` would run, if it can be found."""
 
 
 def unit_preset(unit: str) -> Preset:
@@ -81,6 +83,9 @@ def unit_preset(unit: str) -> Preset:
         f"systemctl show --property=Transient {name}",
         lambda answer: transient if "Transient=yes" in answer else "",
         rights=commands["resume"],
+        # A script in the place of etcd might ignore the flag, and start the member.
+        version=f"path=$(systemctl show --property=ExecStart {name} | grep -o 'path=[^ ]*/etcd ')\n"
+        '[ -z "$path" ] || env -i ${path#path=} --version',
         logs=f"journalctl --unit={name} --lines={LOG_LINES} --output=cat --no-pager",
         settings=f"systemctl show --property=ExecStart,Environment,User {name}\n"
         f"systemctl show --property=EnvironmentFiles {name} | while IFS='= ' read -r _ file _; do\n"
@@ -139,6 +144,7 @@ def static_pod_preset(manifest: str) -> Preset:
         rights=f"test -w {quote(str(path.parent))} || {{ echo cannot move {active}; false; }}",
         logs=f'tail -n {LOG_LINES} "{newest}"',
         settings=settings,
+        version=f"{settings} | grep -o 'image: .*' | grep -o ':v*3[.][0-9.]*'",
     )
 
 
