@@ -1,5 +1,7 @@
 """kubeadm's etcd loses disks under a kube-apiserver, and one command repairs it each time."""
 
+import os
+import signal
 import time
 from contextlib import ExitStack
 
@@ -17,6 +19,16 @@ pytestmark = [pytest.mark.e2e, pytest.mark.long, NEEDS_HOSTS]
 PODS = "get", "pods", "--output=custom-columns=NAME:.metadata.name,UID:.metadata.uid"
 
 
+def lose_majority(hosts, home):
+    """`a` returns as an empty cluster with the same IDs. If `c` asked for its vote before that,
+    `c` would lead it, and no recovery would be needed."""
+    home.done("transfer", "a")
+    os.kill(hosts.pid("c"), signal.SIGSTOP)
+    hosts.lose_disk("a", "b")
+    hosts.await_service(["a"])
+    os.kill(hosts.pid("c"), signal.SIGCONT)
+
+
 @needs("kube-apiserver", "kubectl", "kubeadm")
 def test_pods_outlast_the_loss_of_one_disk_and_then_of_two(tmp_path, record_property):
     with ExitStack() as stack:
@@ -31,7 +43,9 @@ def test_pods_outlast_the_loss_of_one_disk_and_then_of_two(tmp_path, record_prop
 
         def repair(*words):
             began_s = time.monotonic()
-            home.done(*words, "--yes")
+            with home.start(*words, "--yes") as command:
+                output = command.communicate(timeout=300)
+            assert command.returncode == 0, output
             record_property(f"{words[0]}_s", round(time.monotonic() - began_s, 1))
             await_health(home, "healthy")
 
@@ -51,7 +65,7 @@ def test_pods_outlast_the_loss_of_one_disk_and_then_of_two(tmp_path, record_prop
 
         create("run", "pod-3", "--image=none")
         pods = kubectl(*PODS).stdout
-        hosts.lose_disk("a", "b")  # `a` returns as an empty cluster with the same IDs
+        lose_majority(hosts, home)
         repair("recover")
         until(lambda: kubectl(*PODS).stdout == pods, "the same pods", 60)
 

@@ -4,7 +4,9 @@ import shutil
 
 import pytest
 
+from conclave.node.client.etcd_client import CallFailed
 from conclave.node.proto import rpc
+from tests.e2e.test_connect_lasting import ROOT, enable_auth
 from tests.support.connected import await_health
 from tests.support.etcd_choice import chosen_etcd, is_before, packaged
 from tests.support.loopback_etcd import LoopbackEtcd, etcd_with_keys, new_home
@@ -136,3 +138,40 @@ def test_checks_fail_before_anything_is_changed(etcd, home, tmp_path):
 
     assert [*map(etcd.pid, etcd.names)] == pids
     assert [each.name for each in etcd.data_dir("a").iterdir()] == ["member"]
+
+
+@pytest.mark.long
+def test_operations_use_the_connections_user(etcd, home, tmp_path):
+    endpoints = [etcd.endpoint(name) for name in etcd.names]
+    enable_auth(endpoints)
+    home.environment["PW"] = ROOT[1]
+    file = etcd.target_file()
+    file.write_text(file.read_text() + 'user: root\npassword: "${PW}"\n')
+    home.environment["CONCLAVE_CLUSTER"] = "prod"
+    home.done("connect", "prod", "--target", str(file), "--allow-maintenance")
+
+    etcd.lose_disk("b")
+    home.done("replace", "b", "--yes")
+    etcd.lose_disk("a", "c")
+    home.done("recover", "--yes")
+
+    assert "19" in home.done("kv", "get", "key/19")
+    with pytest.raises(CallFailed, match="user name is empty"):
+        etcd.keys("a")
+    await_health(home, "healthy")
+
+
+@pytest.mark.long
+def test_only_member_is_restored_after_the_loss_of_its_disk(tmp_path, home):
+    with LoopbackEtcd(tmp_path / "etcd", 1, program=chosen_etcd().path) as etcd:
+        etcd.put(3)
+        keys = etcd.keys("a")
+        etcd.connect(home)
+        home.done("snapshot", "save", str(tmp_path / "old.db"))
+        etcd.lose_disk("a")
+        home.done("down")
+
+        assert home("recover", "--yes").returncode == 6
+        home.done("snapshot", "restore", str(tmp_path / "old.db"), "--yes")
+
+        assert etcd.keys("a") == keys

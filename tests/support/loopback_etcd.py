@@ -203,9 +203,10 @@ class LoopbackEtcd:
         self.run(name, "start")
         self.await_service(name)
 
-    def _write_service(self, name: str, founders: Sequence[str], state: str = "new") -> None:
+    def flags(self, name: str, founders: Sequence[str] = (), state: str = "new") -> list[str]:
         """etcd's names differ from those in the target file, as host names do."""
-        flags = [
+        founders = founders or [name]
+        return [
             f"--name=host-{name}",
             f"--data-dir={self.data_dir(name)}",
             f"--listen-client-urls={self.endpoint(name)}",
@@ -217,7 +218,9 @@ class LoopbackEtcd:
             "--log-level=warn",
             *self._flags,
         ]
-        script = Path(self.service(name))
+
+    def _write_service(self, name: str, founders: Sequence[str], state: str = "new") -> None:
+        script, flags = Path(self.service(name)), self.flags(name, founders, state)
         script.write_text(SERVICE.format(folder=quote(str(script.parent)), flags=join(flags)))
         script.chmod(0o755)
 
