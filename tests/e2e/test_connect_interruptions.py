@@ -89,13 +89,10 @@ def wait_briefly(true):
         time.sleep(0.001)
 
 
+@LONG
+@pytest.mark.parametrize("command", ["recover", "restore"])
 @pytest.mark.parametrize(
-    ("command", "step"),
-    [
-        pytest.param(command, step, marks=[] if (command, step) == ("recover", "moving") else LONG)
-        for command in ("recover", "restore")
-        for step in ("stopping", "sending", "committed", "moving", "adopted", "starting")
-    ],
+    "step", ["stopping", "sending", "committed", "moving", "adopted", "starting"]
 )
 def test_replacement_of_all_stores_is_completed(etcd, home, tmp_path, command, step):
     keys, words = etcd.keys("c"), ["recover", "--yes"]

@@ -1,15 +1,15 @@
-"""`start` and `replace` with the presets for a container and a systemd unit, on the real programs."""
+"""`start` and `replace` with the presets for a container and a systemd unit."""
 
 import os
 import shutil
 
 import pytest
 
-from tests.support.containers import Podman
+from tests.support.containers import Podman, missing
 from tests.support.etcd_choice import chosen_etcd
 from tests.support.loopback_etcd import ACTIONS, LoopbackEtcd, new_home
 
-pytestmark = [pytest.mark.e2e, pytest.mark.long, pytest.mark.skipif("missing()")]
+pytestmark = [pytest.mark.e2e, pytest.mark.long, pytest.mark.needs_containers]
 home = pytest.fixture(new_home)
 ONLY_PRESET = dict.fromkeys((*ACTIONS, "logs", "version"))
 SYSTEMD = "/usr/lib/systemd/systemd"
@@ -24,6 +24,8 @@ ExecStart=/opt/etcd {flags}
 
 @pytest.fixture
 def podman(tmp_path, home):
+    if reason := missing():
+        pytest.skip(reason)
     made = Podman(tmp_path)
     made.check_rights()
     home.environment["CONTAINERS_CONF"] = made.environment["CONTAINERS_CONF"]
@@ -76,8 +78,9 @@ def test_unit_is_started_and_replaced(etcd, home, podman, tmp_path):
     (units / "etcd.conf").write_text(f"# ETCD_WAL_DIR=/wal\nETCD_DATA_DIR={data}\n")
     for path in (data, *data.rglob("*")):
         shutil.chown(path, "nobody")
-    mounts = f"/usr:/usr:ro {etcd.program}:/opt/etcd:ro {units}:/etc/systemd/system {data.parent}:{data.parent}"
-    options = "--network=host --systemd=always " + " ".join(f"-v {e}" for e in mounts.split())
+    mounts = ["/usr:/usr:ro", f"{etcd.program}:/opt/etcd:ro", f"{units}:/etc/systemd/system"]
+    mounts.append(f"{data.parent}:{data.parent}")
+    options = "--network=host --systemd=always " + " ".join(f"-v {each}" for each in mounts)
     with podman.running(SYSTEMD, "--unit=etcd.service", options=options) as name:
         (tmp_path / "bin").mkdir()
         (systemctl := tmp_path / "bin/systemctl").write_text(

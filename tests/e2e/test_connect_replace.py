@@ -5,7 +5,9 @@ import shutil
 import pytest
 
 from tests.support.connected import await_health
-from tests.support.loopback_etcd import etcd_with_keys, new_home
+from tests.support.etcd_choice import chosen_etcd
+from tests.support.loopback_etcd import LoopbackEtcd, etcd_with_keys, new_home
+from tests.support.polling import until
 
 pytestmark = pytest.mark.e2e
 etcd = pytest.fixture(etcd_with_keys)
@@ -113,3 +115,48 @@ def test_wrong_target_file_is_refused_before_any_change(etcd, home, tmp_path, ke
 
     assert reason in home("replace", "b", "--yes").stderr
     assert (etcd.member_ids(), etcd.pid("b")) == (ids, pid)
+
+
+@pytest.mark.long
+def test_member_that_uses_another_directory_is_stopped_and_replaced_later(etcd, home, tmp_path):
+    keys = etcd.keys("a")
+    etcd.lose_disk("a")
+    etcd.connect(home, changes={"a": {"data_dir": str(tmp_path / "mistyped")}})
+
+    failed = home("replace", "a", "--yes")
+    assert "mistyped, so it was stopped" in failed.stderr
+    assert "'replace a' is unfinished" in failed.stderr
+    assert not etcd.pid("a")
+    etcd.connect(home)
+
+    await_health(home, "healthy")
+    assert etcd.keys("a") == keys
+
+
+@pytest.mark.long
+def test_change_waits_after_three_failed_starts(etcd, home):
+    keys = etcd.keys("a")
+    etcd.connect(home)
+    etcd.lose_disk("b")
+    (hook := etcd.folder / "b/hook").write_text('[ "$1" != start ] || { echo no power; exit 1; }')
+
+    assert "its 'start' command has failed: no power" in home("replace", "b", "--yes").stderr
+    until(lambda: "the new member is down" in home("health").stdout, "the third failure", 60)
+    hook.unlink()
+    home.done("replace", "b", "--yes")
+
+    assert etcd.keys("b") == keys
+
+
+@pytest.mark.long
+def test_two_of_five_members_are_replaced_by_one_command(tmp_path, home):
+    with LoopbackEtcd(tmp_path / "etcd", 5, program=chosen_etcd().path) as etcd:
+        etcd.put(5)
+        keys = etcd.keys("a")
+        etcd.connect(home)
+        etcd.lose_disk("a", "e")
+
+        home.done("replace", "a", "e", "--yes")
+
+        assert etcd.keys("a") == etcd.keys("e") == keys
+        assert len(etcd.member_ids()) == 5

@@ -12,6 +12,7 @@ import click
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.directories.known_clusters import describe
 from conclave.cluster.model.errors import NotRunning
+from conclave.cluster.model.external import is_observed, only_observed
 from conclave.cluster.model.machine_plan import MachinePlan, PlannedStep
 from conclave.cluster.settings.config import load
 from conclave.tools.cli.deletion import confirm
@@ -113,10 +114,12 @@ def agreed_nodes(
     plan: MachinePlan
     if is_connected(client):
         unfinished = reconnect(session, client, dry_run=dry_run, yes=yes)
+        if is_observed(client.status()):
+            raise only_observed(command, client.name)
         replaced = _replaced(session, client, unfinished) if unfinished else []
         done = [each for each in selectors if each in replaced and command == "replace"]
         if done and not (selectors := [each for each in selectors if each not in done]):
-            result = {"resolved": done, "done": done, "unchanged": [], "failed": {}}
+            result = {"resolved": done, "done": done, "unchanged": [], "failed": {}, "ms": 0.0}
             document = {"schema": "conclave/replace.v1", "selector": " ".join(done), **result}
             session.done(document, [f"the unfinished 'replace {' '.join(done)}' is complete"])
             return None

@@ -182,3 +182,26 @@ def test_member_without_a_usable_name_is_named_by_its_id():
     evidence.take_members([ListedMember(10 + n, e) for n, e in enumerate(names)], 0.0, 0.0)
 
     assert [each.name for each in evidence.members.values()] == [*names[:2], *"cdef"]
+
+
+@pytest.mark.parametrize(("commit", "is_outvoted"), [(4, True), (501, False)])
+def test_list_of_a_member_with_a_shorter_log_removes_no_member(commit, is_outvoted):
+    evidence = cluster()
+    for member, index in ((LEADER, commit), (FOLLOWER, 500)):
+        seen = Observation(member_id=member, asked_s=NOW_S, commit=index)
+        evidence.members[member].observation = seen
+
+    assert evidence.is_outvoted(LEADER, [ListedMember(LEADER)], NOW_S) == is_outvoted
+
+
+def test_name_in_the_target_file_passes_only_to_a_member_with_its_peer_url():
+    evidence = Evidence(ExternalCluster(peer_urls={"a": "http://a:1", "b": "http://b:1"}), 0.0)
+
+    listed = [
+        ListedMember(10, "host", peer_urls=("http://a:1",)),
+        ListedMember(17, "b", peer_urls=("http://elsewhere:1",)),
+        ListedMember(12, "other", peer_urls=("http://other:1",)),
+    ]
+    evidence.take_members(listed, NOW_S, NOW_S)
+
+    assert [each.name for each in evidence.members.values()] == ["a", "11", "other"]

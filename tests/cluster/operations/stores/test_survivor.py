@@ -6,7 +6,7 @@ import pytest
 
 from conclave.cluster.engine.stores.interface import Contents
 from conclave.cluster.model.state import State
-from conclave.cluster.operations.stores.survivor import NodeFacts, Survey, plan
+from conclave.cluster.operations.stores.survivor import NewestBackup, NodeFacts, Survey, plan
 
 LOST = Contents("lost")
 
@@ -96,3 +96,28 @@ def test_corrupt_majority_cannot_replace_itself():
 )
 def test_last_voter_after_an_interrupted_removal_may_need_a_recovery(size, leaving, needed):
     assert planned([log(2, 9)] * size, leaving=frozenset({leaving}))["needed"] == needed
+
+
+@pytest.mark.parametrize(
+    ("revisions", "is_newer"),
+    [
+        ({"revision": 9}, True),
+        ({"revision": 10}, False),
+        ({"revision_min": 5, "revision_max": 9}, True),
+        ({"revision_min": 5, "revision_max": 10}, False),
+        ({}, False),
+    ],
+)
+def test_backup_is_named_only_if_it_is_known_to_be_newer(revisions, is_newer):
+    survivor = replace(log(2, 9), **revisions)
+
+    made = planned([survivor, LOST, LOST], backup=NewestBackup(10, "the command"))
+
+    assert any(text.endswith("instead: the command") for text in made["warnings"]) == is_newer
+
+
+@pytest.mark.parametrize(("is_connected", "survivor"), [(False, "n1"), (True, None)])
+def test_dispute_leaves_a_connected_cluster_without_a_survivor(is_connected, survivor):
+    stores = [log(2, 9, digest=b"one"), log(2, 9, digest=b"other"), LOST, LOST, LOST]
+
+    assert planned(stores, is_connected=is_connected)["survivor"] == survivor
