@@ -15,13 +15,14 @@ from typing import TYPE_CHECKING, Final
 
 from conclave.cluster.management.commands import Commands, Result
 from conclave.cluster.management.params import Diagnose
-from conclave.cluster.model.diagnosis import Cause
+from conclave.cluster.model.diagnosis import Cause, DiagnosisDocument
 from conclave.cluster.model.document import HealthDocument, Reign, StatusDocument
 from conclave.cluster.model.errors import BadRequest, Conflict
 from conclave.cluster.settings.config import ClusterPaths
 from conclave.cluster.supervisor.health import of_members
 
 if TYPE_CHECKING:
+    from conclave.cluster.diagnosis.steps.situation import SlowLeader
     from conclave.cluster.engine.comparer import Comparer
     from conclave.cluster.measurement.access import Access
     from conclave.cluster.measurement.records.recorder import Recorder
@@ -77,6 +78,10 @@ class DiagnosisCommands:
                 causes += self._recorder.causes(health)
         return causes
 
+    def late_leader(self) -> SlowLeader | None:
+        """As `Recorder.late_leader`."""
+        return self._recorder.late_leader() if self._is_recording else None
+
     def explained(self, health: HealthDocument) -> HealthDocument:
         """Add `HealthDocument.causes`."""
         with _only_logged():
@@ -109,11 +114,12 @@ class DiagnosisCommands:
         try:
             if params.since_ms is not None:
                 return await self._recorded(params.since_ms / 1e3)
-            return await self._live((params.for_ms or FOR_MS) / 1e3)
+            return await self.live((params.for_ms or FOR_MS) / 1e3)
         finally:
             self._running -= 1
 
-    async def _live(self, seconds: float) -> Result:
+    async def live(self, seconds: float) -> DiagnosisDocument:
+        """Probe the members for some seconds."""
         from conclave.cluster.measurement.live import diagnose_live
 
         await self._supervisor.health.measure_disks()
@@ -123,6 +129,7 @@ class DiagnosisCommands:
         )
 
     async def _recorded(self, since_s: float) -> Result:
+        from conclave.cluster.diagnosis.advice import advised
         from conclave.cluster.measurement.observed import ObservedMembers
         from conclave.cluster.measurement.records.incidents import recorded_diagnosis
 
@@ -131,6 +138,11 @@ class DiagnosisCommands:
         document = await asyncio.to_thread(
             recorded_diagnosis, self._paths, name, since_s, is_running=True
         )
+        for incident in (each for each in document["incidents"] or () if each["ended"] is None):
+            causes = advised(incident["causes"], self._supervisor.health.situation(), name)
+            present = {each["summary"]: each for each in causes}
+            incident["causes"] = causes
+            document["causes"] = [present.get(e["summary"], e) for e in document["causes"]]
         members = ObservedMembers(self._supervisor, self._access())
         with closing(members):
             await members.read_metrics()

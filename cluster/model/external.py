@@ -32,6 +32,7 @@ class Kind(Flag):
 MEMBERS: Final = "conclave does not manage the members of an external etcd"
 DATA: Final = "an external etcd has no saved states"
 RECONFIGURATION: Final = "follow 'Runtime reconfiguration' in etcd's operations guide"
+RECOVERY: Final = "follow 'Disaster recovery' in etcd's operations guide (etcdutl snapshot restore)"
 PROCEDURES: Final[Mapping[str, tuple[str, str]]] = {
     **{
         verb: (MEMBERS, f"{RECONFIGURATION} (etcdctl member {verb})")
@@ -48,6 +49,7 @@ NOT_ON_TARGETS: Final[Mapping[str, str]] = {
         "that needs a connected cluster",
     ),
     "authenticate": "the target file names the user",
+    **dict.fromkeys(("repair", "repair.pause", "repair.resume"), "a drill undoes its own faults"),
     "slow": "the target has no command for this fault",
     "failpoint": "failpoints are not supported on a target",
     "link": "a target's member can only be isolated from all other members; use 'partition'",

@@ -40,9 +40,14 @@ from conclave.cluster.settings.config import (
     other_kind,
 )
 from conclave.cluster.settings.metrics_listen import check_new_metrics_port
-from conclave.tools.cli.external.access import Options, described, with_stored, with_variables
+from conclave.tools.cli.external.access import (
+    VARIABLES,
+    Options,
+    described,
+    with_stored,
+    with_variables,
+)
 from conclave.tools.cli.framework.session import Session
-from conclave.tools.cli.quick import EXTERNAL
 from conclave.tools.own_program import conclave_command
 from conclave.tools.settings.cluster_options.backups import check_backups, chosen_backups
 from conclave.tools.terminal.view.health_view import health_lines
@@ -99,6 +104,7 @@ class Connection:
                 "maintenance is no longer allowed, because --endpoints and --target replace all "
                 f"settings; to allow it: conclave connect {self._name} --allow-maintenance"
             )
+        settings = dataclasses.replace(settings, auto_repair=self._repairs(options, cluster))
         config = cluster.within(settings)
         if self.was_running:
             has_password = self._login is None or self._login[1] == secrets.password
@@ -113,10 +119,24 @@ class Connection:
         if config.backup_every_ms:
             self._check_backup_rights()
 
-    def reopen(self, *, attached: bool = False) -> None:
-        """Start the supervisor with the stored settings, unless it runs."""
-        if not self.was_running:
-            self.open(dict.fromkeys((*EXTERNAL, "target", "allow_maintenance")), attached=attached)
+    def reopen(self, *, attached: bool = False, auto_repair: bool | None = None) -> None:
+        """Start the supervisor with the stored settings, unless it runs and none changes."""
+        if not self.was_running or auto_repair is not None:
+            others = ("password", "password_file", "metrics_endpoints", "allow_maintenance")
+            options = dict.fromkeys((*VARIABLES, *others, "target"))
+            self.open({**options, "auto_repair": auto_repair}, attached=attached)
+
+    def _repairs(self, options: Options, cluster: ExternalCluster) -> bool:
+        """The setting `auto_repair`. It ends with the permission for maintenance."""
+        wanted, was_on = options.get("auto_repair"), bool(self._config and self._config.auto_repair)
+        if wanted and not cluster.allows_maintenance:
+            raise click.UsageError("--auto-repair requires --allow-maintenance")
+        if wanted is None and was_on and not cluster.allows_maintenance:
+            self.warnings.append("--auto-repair is turned off, because it requires maintenance")
+        is_on = cluster.allows_maintenance and (was_on if wanted is None else wanted)
+        if is_on and not cluster.target_file:
+            self.warnings.append("--auto-repair needs --target to start or replace a member")
+        return is_on
 
     def _hand_over(self, config: ClusterConfig, secrets: Secrets) -> bool:
         """End the running supervisor, and return whether it has started its successor."""
