@@ -43,6 +43,7 @@ if TYPE_CHECKING:
 WITH_TOKEN: Final = frozenset(
     {"token", "kv.restore", "snapshot.save", "compact", "alarm.list", "alarm.disarm"}
     | {"backup", "defrag", "transfer", "restart", "replace", "diagnose"}
+    | {"plan", "recover", "snapshot.restore"}
 )
 CHECK_EVERY_S: Final = 30.0
 """Between commands, the dashboard needs the token, and the health a rejected password."""
@@ -180,10 +181,21 @@ class ConnectedEngine(ExternalEngine[ExternalCluster]):
 
     def control(self, name: str) -> Control:
         """The machine of a member. Raises `BadRequest` unless `can_repair` has no objection."""
-        from conclave.cluster.engine.machines.control import Control  # few connections need it
-
         if reason := self.can_repair(name):
             raise BadRequest(f"cannot act on {name}: {reason}", hint=self.check_hint)
+        return self._control(name)
+
+    async def next_release(self, name: str) -> str:
+        """The release with which a member would start; "" = the target file does not tell."""
+        return await self._control(name).release() if self._machine(name) else ""
+
+    def releases(self) -> list[str]:
+        """Those that the members have reported last."""
+        return [each.version for each, _ in self.view.seen.values()]
+
+    def _control(self, name: str) -> Control:
+        from conclave.cluster.engine.machines.control import Control  # few connections need it
+
         machine, log = self._secrets.machines[name], self._paths.log(name)
         return Control(name, machine, log, self._secrets.password, self.check_hint)
 
@@ -228,6 +240,16 @@ class ConnectedEngine(ExternalEngine[ExternalCluster]):
         while self._cluster.user:
             await asyncio.sleep(CHECK_EVERY_S)
             await self._check_token()
+
+    def adopt(self, identity: Identity) -> None:
+        """Expect the members with the IDs of their new stores. Raises `OSError` if it cannot store
+        them, and then changes nothing."""
+        old, ids = self.view.description(), dict(identity.members)
+        members = (msgspec.structs.replace(e, id=ids[e.name], learner=False) for e in old.members)
+        new = msgspec.structs.replace(old, cluster_id=identity.cluster_id, members=tuple(members))
+        save(self._paths.config, new.within(self._config), Identity(new.cluster_id, ()))
+        self._cluster = new
+        self._monitor.begin(new)
 
     def _store_members(self) -> None:
         """Store the members, so that the next supervisor does not need the user's endpoints.

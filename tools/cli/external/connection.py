@@ -40,7 +40,13 @@ from conclave.cluster.settings.config import (
     other_kind,
 )
 from conclave.cluster.settings.metrics_listen import check_new_metrics_port
-from conclave.tools.cli.external.access import Options, described, with_stored, with_variables
+from conclave.tools.cli.external.access import (
+    VARIABLES,
+    Options,
+    described,
+    with_stored,
+    with_variables,
+)
 from conclave.tools.cli.framework.session import Session
 from conclave.tools.own_program import conclave_command
 from conclave.tools.settings.cluster_options.backups import check_backups, chosen_backups
@@ -113,6 +119,13 @@ class Connection:
         if config.backup_every_ms:
             self._check_backup_rights()
 
+    def reopen(self, *, attached: bool = False, auto_repair: bool | None = None) -> None:
+        """Start the supervisor with the stored settings, unless it runs and none changes."""
+        if not self.was_running or auto_repair is not None:
+            others = ("password", "password_file", "metrics_endpoints", "allow_maintenance")
+            options = dict.fromkeys((*VARIABLES, *others, "target"))
+            self.open({**options, "auto_repair": auto_repair}, attached=attached)
+
     def _repairs(self, options: Options, cluster: ExternalCluster) -> bool:
         """The setting `auto_repair`. It ends with the permission for maintenance."""
         wanted, was_on = options.get("auto_repair"), bool(self._config and self._config.auto_repair)
@@ -181,6 +194,8 @@ class Connection:
                 else "it was not found in the target file"
             ):
                 self.warnings.append(f"{each.name} cannot be restarted: {reason}")
+        for name in sorted(machines.keys() - {each.name for each in cluster.members}):
+            self.warnings.append(f"{name} is in the target file, but not in the member list")
         return cluster, Secrets(password=file.password, machines=machines)
 
     def _is_stored(self, cluster: ExternalCluster) -> bool:
@@ -203,7 +218,8 @@ class Connection:
             if self._accepts_other:
                 return self._accepted(_successor_of(known, password))
         except Degraded:
-            if not self._is_stored(replace(cluster, allows_maintenance=stored.allows_maintenance)):
+            same = replace(cluster, allows_maintenance=stored.allows_maintenance)
+            if not self._is_stored(replace(same, etcd_path=stored.etcd_path)):
                 raise
         return known  # its health and its metrics say what is wrong
 

@@ -34,7 +34,7 @@ class TargetFile:
         self._names = {endpoint_of(url, secure=bool(files)): name for name, url in urls.items()}
         user, self.password = login_of(target) or ("", "")
         cluster = reached_at(urls.values(), files or ClientFiles(), options)
-        self.cluster = replace(cluster, user=user, target_file=path)
+        self.cluster = replace(cluster, user=user, target_file=path, etcd_path=target.etcd)
 
     def with_names(self, cluster: ExternalCluster) -> ExternalCluster:
         """Give the members their names in the file. Another member with such a name loses it."""
@@ -86,6 +86,7 @@ class TargetFile:
             commands={
                 **commands,
                 "logs": str(member.logs or preset.logs),
+                "version": str(member.version or preset.version),
                 "settings": preset.settings,
             },
             shown={action: masked(hide(text), self.password) for action, text in commands.items()},
