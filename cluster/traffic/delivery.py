@@ -15,6 +15,7 @@ from typing import Final
 
 import h11
 
+from conclave.cluster.kubernetes.objects import READ_BYTES_MAX, encoding_of, read_body
 from conclave.cluster.model.point import DELIVERY_S
 from conclave.cluster.model.trace import ARRIVED_LATE
 from conclave.cluster.traffic.call import BROKEN, Message, Stage, join
@@ -28,7 +29,6 @@ from conclave.cluster.traffic.contexts import Contexts
 from conclave.cluster.traffic.etcd_json import DECODED_BYTES_MAX, error_in, response_in
 from conclave.cluster.traffic.http_connection import OF_CONNECTION
 from conclave.cluster.traffic.kube_call import SUCCESS, KubeCall
-from conclave.cluster.traffic.kubernetes.objects import READ_BYTES_MAX, encoding_of, read_body
 from conclave.cluster.traffic.kubernetes.status import Response
 from conclave.node.client.connection import Address
 from conclave.transport.grpc import (

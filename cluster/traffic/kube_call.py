@@ -16,8 +16,8 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Final
 
+from conclave.cluster.kubernetes.objects import Event, Summary
 from conclave.cluster.traffic.call import Call
-from conclave.cluster.traffic.kubernetes.objects import Event, Summary
 from conclave.cluster.traffic.kubernetes.request import ApiRequest
 from conclave.cluster.traffic.kubernetes.status import Response
 from conclave.cluster.traffic.writes.kube import Content, content_of

@@ -6,13 +6,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from conclave.cluster.model.trace import HTTP, WATCH
-from conclave.cluster.traffic.call import BROKEN, Message, Stage
-from conclave.cluster.traffic.chain.kube_describe import describe_error
-from conclave.cluster.traffic.http_connection import OF_CONNECTION, HttpConnection, Receiver
-from conclave.cluster.traffic.kube_call import SUCCESS, UNREAD, KubeCall
-from conclave.cluster.traffic.kubernetes.frames import Frames
-from conclave.cluster.traffic.kubernetes.objects import (
+from conclave.cluster.kubernetes.objects import (
     CHANGES,
     ERROR,
     READ_BYTES_MAX,
@@ -24,6 +18,12 @@ from conclave.cluster.traffic.kubernetes.objects import (
     read_event,
     unzipped,
 )
+from conclave.cluster.model.trace import HTTP, WATCH
+from conclave.cluster.traffic.call import BROKEN, Message, Stage
+from conclave.cluster.traffic.chain.kube_describe import describe_error
+from conclave.cluster.traffic.http_connection import OF_CONNECTION, HttpConnection, Receiver
+from conclave.cluster.traffic.kube_call import SUCCESS, UNREAD, KubeCall
+from conclave.cluster.traffic.kubernetes.frames import Frames
 from conclave.cluster.traffic.kubernetes.status import SWITCHING_PROTOCOLS, Response
 from conclave.cluster.traffic.writes.versions import Versions
 from conclave.transport.http1 import Headers, Responder

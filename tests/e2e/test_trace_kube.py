@@ -18,17 +18,17 @@ from msgspec.structs import replace
 from wsproto.events import CloseConnection, Ping
 
 from conclave.cluster.host.trace_file import read_trace
-from conclave.cluster.model.point import REPLAY_PAUSE_S
-from conclave.cluster.model.trace import CONNECT, DISCONNECT, FROM_NOW, HTTP
-from conclave.cluster.traffic.chain.kube_stale import PACED_MAX
-from conclave.cluster.traffic.kubernetes.frames import Frames
-from conclave.cluster.traffic.kubernetes.objects import (
+from conclave.cluster.kubernetes.objects import (
     JSON,
     PROTOBUF,
     READ_BYTES_MAX,
     items_of,
     object_of,
 )
+from conclave.cluster.model.point import REPLAY_PAUSE_S
+from conclave.cluster.model.trace import CONNECT, DISCONNECT, FROM_NOW, HTTP
+from conclave.cluster.traffic.chain.kube_stale import PACED_MAX
+from conclave.cluster.traffic.kubernetes.frames import Frames
 from conclave.tools.kube.control_plane.part import APISERVER, SCHEDULER
 from conclave.tools.kube.control_plane.programs import find
 from conclave.tools.terminal.view.trace_view import folded

@@ -3,7 +3,7 @@
 from wsproto import ConnectionType, WSConnection, events
 from wsproto.extensions import PerMessageDeflate
 
-from conclave.cluster.traffic.kubernetes.objects import JSON, LENGTH_BYTES, PROTOBUF, read_event
+from conclave.cluster.kubernetes.objects import JSON, LENGTH_BYTES, PROTOBUF, read_event
 
 
 class SocketWatch:

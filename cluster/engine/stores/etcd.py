@@ -36,9 +36,9 @@ from conclave.cluster.engine.stores.etcd_log import (
 )
 from conclave.cluster.engine.stores.interface import Contents, copy_unchanged
 from conclave.cluster.host.log_file import last_lines
+from conclave.cluster.kubernetes.protobuf import Fields
 from conclave.cluster.model.errors import ClusterError
 from conclave.cluster.settings.config import Identity
-from conclave.cluster.traffic.kubernetes.protobuf import Fields
 from conclave.node.errors import ConfigError
 from conclave.node.options.founding_id import cluster_id, member_id
 from conclave.node.proto import rpc

@@ -29,7 +29,7 @@ from typing import Final, NamedTuple
 from fastcrc.crc32 import iscsi as crc32c
 
 from conclave.cluster.host.log_file import size_of
-from conclave.cluster.traffic.kubernetes.protobuf import Fields
+from conclave.cluster.kubernetes.protobuf import Fields
 from conclave.node.machine import wire
 from conclave.store.errors import Damaged
 

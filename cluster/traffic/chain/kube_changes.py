@@ -5,13 +5,12 @@ spec.replicas=3, spec.containers[name=web].image="web:2", metadata.labels.tier r
 
 from __future__ import annotations
 
-import re
 from bisect import bisect_left
-from itertools import takewhile
 from typing import Final
 
 import msgspec
 
+from conclave.cluster.kubernetes.paths import Item, Path, path_text
 from conclave.cluster.model.trace import CUT, Value
 from conclave.cluster.traffic.chain.describe import (
     VALUE_BYTES_MAX,
@@ -22,14 +21,13 @@ from conclave.cluster.traffic.chain.describe import (
 )
 from conclave.cluster.traffic.chain.kube_describe import describe_key, is_confidential
 from conclave.cluster.traffic.kubernetes.request import ApiRequest
-from conclave.cluster.traffic.writes.changes import Change, Item, Path, changes_of
+from conclave.cluster.traffic.writes.changes import Change, changes_of
 from conclave.cluster.traffic.writes.seen import Seen
 
 LENGTH_MAX: Final = 240
 """After this many characters, further fields are only counted."""
 CONTEXT_BYTES: Final = 20
 """A long value begins this far before its first difference."""
-WORD: Final = re.compile(r"[\w$-]+")
 HIDDEN: Final = "(hidden)"
 NO_CHANGE: Final = "(no change)"
 MINOR: Final = frozenset(
@@ -99,15 +97,4 @@ def _text(before: bytes, after: bytes) -> str:
 
 
 def _path_text(path: Path) -> str:
-    """A path ends at a protobuf field without a known name, because its number says nothing."""
-    named = list(takewhile(lambda step: not isinstance(step, int), path))
-    text = "".join(map(_step_text, named)) + (f".{CUT}" if len(named) < len(path) else "")
-    return describe_key(text.removeprefix("."))
-
-
-def _step_text(step: object) -> str:
-    match step:
-        case Item(field, value):
-            return f"[{field}={value}]" if field else f"[{value}]"
-        case _:
-            return f".{step}" if WORD.fullmatch(str(step)) else f"[{step}]"
+    return describe_key(path_text(path))

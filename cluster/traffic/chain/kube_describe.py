@@ -11,6 +11,7 @@ import re
 from collections.abc import Iterator
 from typing import Final
 
+from conclave.cluster.kubernetes.objects import Event, Summary, encoding_of, read_body
 from conclave.cluster.model.trace import (
     CUT,
     FORBIDDEN,
@@ -21,7 +22,6 @@ from conclave.cluster.model.trace import (
     WITH_STATE,
 )
 from conclave.cluster.traffic.chain.describe import key_text, short_text
-from conclave.cluster.traffic.kubernetes.objects import Event, Summary, encoding_of, read_body
 from conclave.cluster.traffic.kubernetes.request import ApiRequest
 from conclave.cluster.traffic.kubernetes.status import Response
 from conclave.transport.http1 import REASONS

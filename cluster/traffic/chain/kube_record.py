@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from typing import Any
 
+from conclave.cluster.kubernetes.objects import ERROR, Event, Summary
 from conclave.cluster.model.trace import DROPPED, END, EVENT, HTTP, WATCH, Outcome
 from conclave.cluster.traffic.call import BROKEN, Message
 from conclave.cluster.traffic.chain.describe import Words, undecoded
@@ -25,7 +26,6 @@ from conclave.cluster.traffic.chain.kube_describe import (
 from conclave.cluster.traffic.chain.record import NOT_SENT, WAS_LOST, Recorder
 from conclave.cluster.traffic.chain.traces import Exchange, Traces, now_ms
 from conclave.cluster.traffic.kube_call import SUCCESS, UNREAD, KubeCall
-from conclave.cluster.traffic.kubernetes.objects import ERROR, Event, Summary
 from conclave.cluster.traffic.kubernetes.status import SWITCHING_PROTOCOLS
 from conclave.cluster.traffic.writes.seen import Seen
 from conclave.transport.http1 import REASONS

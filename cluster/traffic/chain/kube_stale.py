@@ -12,13 +12,13 @@ from collections.abc import Iterator
 from typing import Final
 from urllib.parse import unquote_plus
 
+from conclave.cluster.kubernetes.objects import CHANGES
 from conclave.cluster.model.point import REPLAY_PAUSE_S, Release, Trap
 from conclave.cluster.traffic.call import BROKEN, Message, Stage
 from conclave.cluster.traffic.chain.kube_describe import describe_key
 from conclave.cluster.traffic.chain.kube_trap import HELD_BYTES_MAX
 from conclave.cluster.traffic.chain.trap import HOLD_S, Trapper
 from conclave.cluster.traffic.kube_call import KubeCall
-from conclave.cluster.traffic.kubernetes.objects import CHANGES
 from conclave.cluster.traffic.kubernetes.request import LIST
 
 PACED_MAX: Final = 40

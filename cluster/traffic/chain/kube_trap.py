@@ -14,6 +14,7 @@ from functools import partial
 from typing import Final
 from uuid import uuid4
 
+from conclave.cluster.kubernetes.objects import CHANGES, Event, read_event
 from conclave.cluster.model.point import Release
 from conclave.cluster.model.trace import WATCH
 from conclave.cluster.traffic.call import BROKEN, Message
@@ -21,7 +22,6 @@ from conclave.cluster.traffic.chain.expiry import Expiry
 from conclave.cluster.traffic.chain.kube_describe import describe_error, describe_key
 from conclave.cluster.traffic.chain.trap import Hold, Kept, Trapper
 from conclave.cluster.traffic.kube_call import SUCCESS, KubeCall
-from conclave.cluster.traffic.kubernetes.objects import CHANGES, Event, read_event
 from conclave.cluster.traffic.kubernetes.request import LIST
 from conclave.cluster.traffic.kubernetes.status import (
     COMPACTED,

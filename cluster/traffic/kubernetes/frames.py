@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from conclave.cluster.traffic.kubernetes.objects import LENGTH_BYTES, PROTOBUF, READ_BYTES_MAX
+from conclave.cluster.kubernetes.objects import LENGTH_BYTES, PROTOBUF, READ_BYTES_MAX
 
 
 class Frames:

@@ -11,9 +11,8 @@ from dataclasses import dataclass
 from typing import Final
 from urllib.parse import quote
 
-from conclave.cluster.model.trace import HTTP, WATCH
-from conclave.cluster.traffic.kubernetes import built_in
-from conclave.cluster.traffic.kubernetes.objects import (
+from conclave.cluster.kubernetes import built_in
+from conclave.cluster.kubernetes.objects import (
     JSON,
     Summary,
     asks_for_dry_run,
@@ -21,6 +20,7 @@ from conclave.cluster.traffic.kubernetes.objects import (
     read_body,
     version_of,
 )
+from conclave.cluster.model.trace import HTTP, WATCH
 from conclave.transport.http1 import Request
 
 LIST: Final = "list"

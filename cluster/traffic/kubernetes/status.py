@@ -9,15 +9,15 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from conclave.cluster.model.trace import KUBERNETES_WRITES, WATCH
-from conclave.cluster.traffic.kubernetes import protobuf
-from conclave.cluster.traffic.kubernetes.objects import (
+from conclave.cluster.kubernetes import protobuf
+from conclave.cluster.kubernetes.objects import (
     ERROR,
     LENGTH_BYTES,
     PROTOBUF,
     STATUS,
     Summary,
 )
+from conclave.cluster.model.trace import KUBERNETES_WRITES, WATCH
 from conclave.cluster.traffic.kubernetes.request import STREAMS, ApiRequest
 from conclave.transport.http1 import Headers
 

@@ -16,7 +16,7 @@ from wsproto.connection import CLIENT, SERVER, Connection
 from wsproto.frame_protocol import CloseReason
 from wsproto.utilities import generate_accept_token
 
-from conclave.cluster.traffic.kubernetes.objects import JSON, LENGTH_BYTES, PROTOBUF, READ_BYTES_MAX
+from conclave.cluster.kubernetes.objects import JSON, LENGTH_BYTES, PROTOBUF, READ_BYTES_MAX
 from conclave.cluster.traffic.kubernetes.status import SWITCHING_PROTOCOLS, Response
 from conclave.transport.http1 import Request
 

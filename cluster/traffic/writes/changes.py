@@ -10,16 +10,17 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import suppress
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple
 
+from conclave.cluster.kubernetes.document import DEPTH_MAX, TooComplex
+from conclave.cluster.kubernetes.paths import Item, Path, children
 from conclave.cluster.traffic.kubernetes.request import ApiRequest
-from conclave.cluster.traffic.writes.digest import DEPTH_MAX, Normalizer, TooComplex
+from conclave.cluster.traffic.writes.digest import Normalizer
 from conclave.cluster.traffic.writes.documents import read_document
 from conclave.cluster.traffic.writes.kube import SET_BY_SERVER, is_content
 from conclave.cluster.traffic.writes.seen import Seen
 
 MERGE_PATCH: Final = "application/merge-patch+json"
-ITEM_KEYS: Final = ("name", "type")
 LEFT_OUT: Final = frozenset(
     {
         ("apiVersion",),
@@ -29,16 +30,6 @@ LEFT_OUT: Final = frozenset(
     }
 )
 """The key of a record, the server's fields, and kubectl's copy of the other fields."""
-
-
-class Item(NamedTuple):
-    """Selects an item of a list by a field such as its name, or without a field by its index."""
-
-    field: str
-    value: str
-
-
-Path: TypeAlias = tuple[str | int | Item, ...]
 
 
 class Change(NamedTuple):
@@ -95,7 +86,7 @@ class _Comparison:
     def _of_value(self, path: Path, old: Any, new: Any, replaces: bool) -> Iterator[Change]:
         if old == new or (path and str(path[-1]).startswith("$setElementOrder/")):
             return
-        before, after = _children(old, new)
+        before, after = children(old, new)
         self._budget.spend(max(len(before), len(after)), len(path))
         if not (after or (before and new == {})) or (path and any(map(_is_secret, (old, new)))):
             is_unset = new in ({}, []) or (new == 0 and path and isinstance(path[-1], int))
@@ -116,27 +107,6 @@ def _has_effect(request: ApiRequest, path: Path) -> bool:
         return False
     is_status = path[0] == "status"
     return is_status if request.subresource == "status" else is_content(request, is_status)
-
-
-def _children(old: Any, new: Any) -> tuple[dict[Any, Any], dict[Any, Any]]:
-    """Return the parts of both values by their keys."""
-    if isinstance(new, dict):
-        return old if isinstance(old, dict) else {}, new
-    if not isinstance(new, list):
-        return {}, {}
-    lists = old if isinstance(old, list) else [], new
-    for field in ITEM_KEYS:
-        before, after = (_by_field(each, field) for each in lists)
-        # Only indexes show a new order.
-        if (len(before), len(after)) == tuple(map(len, lists)) and before != after:
-            return before, after
-    before, after = ({Item("", str(at)): it for at, it in enumerate(each)} for each in lists)
-    return before, after
-
-
-def _by_field(items: list[Any], field: str) -> dict[Item, Any]:
-    named = (each for each in items if isinstance(each, dict) and isinstance(each.get(field), str))
-    return {Item(field, each[field]): each for each in named}
 
 
 def _is_secret(value: Any) -> bool:

@@ -17,17 +17,15 @@ from typing import Any, Final
 import msgspec
 
 from conclave.cluster.host.digest_key import digest_key
+from conclave.cluster.kubernetes.document import Budget, TooComplex
 from conclave.cluster.model.digest import GROUP_BYTES, GROUPS, SEPARATOR, WHOLE_BYTES
 
-STEPS_MAX: Final = 30_000
-"""The work for one write. A step is one value or field, and takes a few microseconds."""
 STEP_BYTES: Final = 32
 """A search through this much text is one step."""
 PARSED_BYTES_MAX: Final = 4 << 20
 END_BYTES: Final = 128 << 10
 """Of a long text, only this much is searched at each end."""
 NAME_BYTES_MAX: Final = 512
-DEPTH_MAX: Final = 64
 EPOCH_WITHIN_S: Final = 366 * 86_400
 """A number is a timestamp if it is this close to the present time."""
 UUID: Final = re.compile(rb"[0-9a-fA-F]{8}(?:-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}")
@@ -45,10 +43,6 @@ _decode_json: Final = msgspec.json.Decoder(float_hook=msgspec.Raw).decode
 _encode_sorted: Final = msgspec.json.Encoder(order="sorted").encode
 
 
-class TooComplex(Exception):
-    """A write is too large or too deep to normalize. Its digest is that of its bytes."""
-
-
 def digest(*parts: object) -> str:
     """Return the digest (`cluster.model.digest`) of numbers, strings, bytes and lists of them."""
     wire = msgspec.msgpack.encode(parts)
@@ -63,7 +57,7 @@ def is_recent(seconds: int) -> bool:
     return abs(seconds - time.time()) < EPOCH_WITHIN_S
 
 
-class Normalizer:
+class Normalizer(Budget):
     """Replaces UUIDs, timestamps and `names` in one write. Each method may raise `TooComplex`.
 
     Args:
@@ -71,15 +65,9 @@ class Normalizer:
     """
 
     def __init__(self, *names: bytes, server_adds_ids: bool = True) -> None:
+        super().__init__()
         self._server_adds_ids = server_adds_ids
         self._names = names
-        self._steps = 0
-
-    def spend(self, steps: int, depth: int = 0) -> None:
-        """Count work before it is done."""
-        self._steps += steps
-        if self._steps > STEPS_MAX or depth > DEPTH_MAX:
-            raise TooComplex
 
     def parse_json(self, text: bytes) -> Any:
         """Return a document. Its fractions keep all their digits.

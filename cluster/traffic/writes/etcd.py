@@ -5,8 +5,9 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import Any, Final
 
+from conclave.cluster.kubernetes.document import TooComplex
 from conclave.cluster.traffic.call import Message
-from conclave.cluster.traffic.writes.digest import Normalizer, TooComplex, digest
+from conclave.cluster.traffic.writes.digest import Normalizer, digest
 from conclave.node.machine.interval import prefix_end
 
 PUT: Final = "KV/Put"

@@ -5,21 +5,20 @@ Source of the field numbers: k8s.io/apimachinery, pkg/apis/meta/v1/generated.pro
 
 from __future__ import annotations
 
-import re
 from contextlib import suppress
 from typing import Any, Final, NamedTuple
 
+from conclave.cluster.kubernetes.built_in import WITH_STATUS
+from conclave.cluster.kubernetes.document import BINARY, ENVELOPE_OBJECT, TooComplex, read_message
+from conclave.cluster.kubernetes.objects import PROTOBUF
+from conclave.cluster.kubernetes.protobuf import MAGIC, Field
 from conclave.cluster.model.trace import KUBERNETES_WRITES
-from conclave.cluster.traffic.kubernetes.built_in import WITH_STATUS
-from conclave.cluster.traffic.kubernetes.objects import PROTOBUF
-from conclave.cluster.traffic.kubernetes.protobuf import MAGIC, Field, read_fields
 from conclave.cluster.traffic.kubernetes.request import ApiRequest
 from conclave.cluster.traffic.writes.digest import (
     PARSED_BYTES_MAX,
     STEP_BYTES,
     UUID,
     Normalizer,
-    TooComplex,
     digest,
     is_recent,
 )
@@ -38,14 +37,11 @@ SET_BY_SERVER: Final = {
 }
 """Fields of the metadata, with their numbers in protobuf."""
 PATHS_SET_BY_SERVER: Final = tuple(f"/metadata/{name}" for name in SET_BY_SERVER)
-ENVELOPE_OBJECT: Final = 2
 METADATA: Final = 1
 STATUS: Final = 3
 PRECONDITIONS: Final = 2
 REFERENCE_UID: Final = 4
 REFERENCE_VERSION: Final = 6
-BINARY: Final = re.compile(rb"\n|[^\0-\x08\x0b\x0c\x0e-\x1f]{0,256}+[\0-\x1f]")
-"""Matches the beginning of a message, and rarely that of a string."""
 
 
 class Content(NamedTuple):
@@ -191,14 +187,3 @@ def _is_time(fields: list[Field]) -> bool:
         case [(1, int(seconds))]:
             return is_recent(seconds)
     return False
-
-
-def read_message(wire: int | memoryview, normalizer: Normalizer) -> list[Field]:
-    """Return the fields of a protobuf message. Raises `ValueError` or `TooComplex`."""
-    if isinstance(wire, int):
-        raise ValueError("a number is not a message")
-    fields = []
-    for field in read_fields(wire):
-        normalizer.spend(1)
-        fields.append(field)
-    return fields

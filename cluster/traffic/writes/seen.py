@@ -10,7 +10,7 @@ from collections.abc import Hashable
 from itertools import islice
 from typing import Final, NamedTuple, TypeAlias
 
-from conclave.cluster.traffic.kubernetes.objects import Summary, items_of, read_body
+from conclave.cluster.kubernetes.objects import Summary, items_of, read_body
 from conclave.cluster.traffic.kubernetes.request import LIST, ApiRequest
 
 BYTES_MAX: Final = 32 << 20

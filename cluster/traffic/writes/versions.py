@@ -12,9 +12,9 @@ from collections import OrderedDict
 from collections.abc import Hashable
 from typing import Final, NamedTuple
 
+from conclave.cluster.kubernetes import built_in
+from conclave.cluster.kubernetes.objects import Summary
 from conclave.cluster.model.trace import KUBERNETES_WRITES, WATCH
-from conclave.cluster.traffic.kubernetes import built_in
-from conclave.cluster.traffic.kubernetes.objects import Summary
 from conclave.cluster.traffic.kubernetes.request import LIST, ApiRequest
 
 VERSIONS_MAX: Final = 20_000

@@ -6,9 +6,9 @@ from random import Random
 import pytest
 import yaml
 
+from conclave.cluster.kubernetes.objects import JSON, PROTOBUF, Summary
+from conclave.cluster.kubernetes.protobuf import encode, wrap
 from conclave.cluster.traffic.chain.kube_changes import LENGTH_MAX, describe_changes
-from conclave.cluster.traffic.kubernetes.objects import JSON, PROTOBUF, Summary
-from conclave.cluster.traffic.kubernetes.protobuf import encode, wrap
 from conclave.cluster.traffic.writes.kube import APPLY_YAML
 from conclave.cluster.traffic.writes.seen import ENTRY_BYTES, Seen, SeenObjects
 from tests.cluster.traffic.test_kube_describe import MERGE, PODS, SECRETS, request

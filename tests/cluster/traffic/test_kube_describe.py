@@ -5,6 +5,8 @@ from urllib.parse import parse_qs
 
 import pytest
 
+from conclave.cluster.kubernetes.objects import JSON, PROTOBUF, Summary
+from conclave.cluster.kubernetes.protobuf import encode, wrap
 from conclave.cluster.traffic.chain.expiry import Expiry
 from conclave.cluster.traffic.chain.kube_describe import (
     HIDDEN,
@@ -12,8 +14,6 @@ from conclave.cluster.traffic.chain.kube_describe import (
     describe_request,
     describe_response,
 )
-from conclave.cluster.traffic.kubernetes.objects import JSON, PROTOBUF, Summary
-from conclave.cluster.traffic.kubernetes.protobuf import encode, wrap
 from conclave.cluster.traffic.kubernetes.request import understand
 from conclave.cluster.traffic.kubernetes.status import (
     TOO_MANY_REQUESTS,

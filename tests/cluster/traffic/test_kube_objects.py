@@ -5,8 +5,7 @@ import json
 
 import pytest
 
-from conclave.cluster.traffic.kubernetes.frames import Frames
-from conclave.cluster.traffic.kubernetes.objects import (
+from conclave.cluster.kubernetes.objects import (
     JSON,
     LEADER,
     PROTOBUF,
@@ -17,7 +16,8 @@ from conclave.cluster.traffic.kubernetes.objects import (
     read_body,
     read_event,
 )
-from conclave.cluster.traffic.kubernetes.protobuf import MAGIC, encode, wrap
+from conclave.cluster.kubernetes.protobuf import MAGIC, encode, wrap
+from conclave.cluster.traffic.kubernetes.frames import Frames
 from conclave.cluster.traffic.kubernetes.status import TIMEOUT, expired_event, failure, too_old
 
 METADATA = {"name": "db", "namespace": "shop", "resourceVersion": "300"}

@@ -8,9 +8,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from conclave.cluster.kubernetes.objects import JSON, PROTOBUF, Summary, read_body
+from conclave.cluster.kubernetes.protobuf import encode, wrap
 from conclave.cluster.traffic.call import Message
-from conclave.cluster.traffic.kubernetes.objects import JSON, PROTOBUF, Summary, read_body
-from conclave.cluster.traffic.kubernetes.protobuf import encode, wrap
 from conclave.cluster.traffic.writes import etcd, kube
 from conclave.cluster.traffic.writes.kube import APPLY_YAML
 from conclave.cluster.traffic.writes.versions import Known, Versions, is_unchanged

@@ -15,7 +15,7 @@ from typing import Final
 
 from conclave.cluster.engine.stores.etcd import REQUEST_HEADER, requests_of
 from conclave.cluster.engine.stores.etcd_log import Log
-from conclave.cluster.traffic.kubernetes.protobuf import Fields
+from conclave.cluster.kubernetes.protobuf import Fields
 from conclave.node.machine.envelope import Credential, RequestKind
 from conclave.node.proto import rpc
 from conclave.node.storage.salvage import Request

@@ -9,7 +9,7 @@ from urllib.parse import quote
 
 import msgspec
 
-from conclave.cluster.traffic.kubernetes.objects import LEADER
+from conclave.cluster.kubernetes.objects import LEADER
 from conclave.tools.explore.objects.helm import release_prefix
 from conclave.tools.explore.objects.kinds import (
     CLAIM,

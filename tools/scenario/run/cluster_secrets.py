@@ -15,8 +15,8 @@ from threading import Thread
 from typing import Final
 
 from conclave.cluster.client.client import ClusterClient
+from conclave.cluster.kubernetes.protobuf import MAGIC, Fields
 from conclave.cluster.model.errors import ClusterError, WaitTimeout
-from conclave.cluster.traffic.kubernetes.protobuf import MAGIC, Fields
 from conclave.tools.api.kv import KeyValues
 from conclave.tools.api.watcher import Watcher
 from conclave.tools.kube.control_plane.files import PlaneFiles

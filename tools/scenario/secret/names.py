@@ -9,8 +9,8 @@ from contextlib import suppress
 from functools import cache, lru_cache
 from typing import Final
 
-from conclave.cluster.traffic.kubernetes.built_in import GROUPS, WITH_STATUS
-from conclave.cluster.traffic.kubernetes.field_names import MESSAGES, field_names
+from conclave.cluster.kubernetes.built_in import GROUPS, WITH_STATUS
+from conclave.cluster.kubernetes.field_names import MESSAGES, field_names
 
 NAME_MAX: Final = 253
 TOKENS: Final = tuple(

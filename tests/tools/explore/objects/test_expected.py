@@ -6,7 +6,7 @@ from uuid import uuid4
 
 import pytest
 
-from conclave.cluster.traffic.kubernetes.objects import LEADER
+from conclave.cluster.kubernetes.objects import LEADER
 from conclave.tools.explore.objects.expected import Expected, Mask
 from conclave.tools.explore.objects.snapshot import Snapshot
 from conclave.tools.explore.objects.stored import read_stored

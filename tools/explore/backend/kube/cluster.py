@@ -15,10 +15,10 @@ from typing import Final
 
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.host.log_file import last_lines, plain_lines, size_of, text_after
+from conclave.cluster.kubernetes.objects import LEADER
 from conclave.cluster.model.errors import ClusterError, WaitTimeout
 from conclave.cluster.model.trace import KUBERNETES, Record
 from conclave.cluster.observe.prometheus import read_samples
-from conclave.cluster.traffic.kubernetes.objects import LEADER
 from conclave.tools.api.kv import KeyValues
 from conclave.tools.explore.backend.cluster import RunCluster
 from conclave.tools.explore.backend.kube.clean_runs import CleanRuns

@@ -86,10 +86,12 @@ MESSAGES: Final = {
     "ResourceRequirements": "1 limits {}quantity, 2 requests {}quantity",
     "VolumeMount": "1 name, 2 readOnly flag, 3 mountPath, 4 subPath",
     "ServiceSpec": "1 ports []ServicePort, 2 selector {}, 3 clusterIP, 4 type,"
-    " 7 sessionAffinity, 13 publishNotReadyAddresses flag, 18 clusterIPs []",
+    " 7 sessionAffinity, 12 healthCheckNodePort nonzero, 13 publishNotReadyAddresses flag,"
+    " 18 clusterIPs []",
     "ServicePort": "1 name, 2 protocol, 3 port, 4 targetPort intstr, 5 nodePort nonzero",
     "PersistentVolumeClaimSpec": "1 accessModes [], 2 resources ResourceRequirements,"
     " 3 volumeName, 5 storageClassName, 6 volumeMode",
+    "PersistentVolumeSpec": "4 claimRef ObjectReference, 5 persistentVolumeReclaimPolicy",
     "NodeSpec": "4 unschedulable bool, 5 taints []Taint",
     "NodeStatus": "1 capacity {}quantity, 4 conditions []Condition",
     "Taint": "1 key, 2 value, 3 effect",

@@ -96,10 +96,16 @@ def unwrap(wire: bytes | memoryview) -> tuple[str, Fields]:
     Raises:
         ValueError: it is malformed.
     """
+    return unwrap_typed(wire)[1:]
+
+
+def unwrap_typed(wire: bytes | memoryview) -> tuple[str, str, Fields]:
+    """As `unwrap`, with the apiVersion first."""
     if wire[: len(MAGIC)] != MAGIC:
         raise ValueError("the envelope is missing")
     envelope = Fields(memoryview(wire)[len(MAGIC) :])
-    return envelope.message(1).text(2), envelope.message(2)
+    type_meta = envelope.message(1)
+    return type_meta.text(1), type_meta.text(2), envelope.message(2)
 
 
 def wrap(api_version: str, kind: str, message: bytes) -> bytes:

@@ -15,7 +15,7 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from conclave.cluster.traffic.kubernetes.protobuf import Fields, unwrap, wrap
+from conclave.cluster.kubernetes.protobuf import Fields, unwrap, wrap
 
 JSON: Final = "application/json"
 PROTOBUF: Final = "application/vnd.kubernetes.protobuf"
