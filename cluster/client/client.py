@@ -109,7 +109,7 @@ Kubernetes takes long on a busy machine."""
 OWN_LIMITS_MS = {
     **IDLE_MS,
     "restore": RESTORE_MS,
-    **dict.fromkeys(("recover", "install", "reconfigure", "kv.restore"), OPERATION_MS),
+    **dict.fromkeys(("recover", "install", "reconfigure", "kv.get", "kv.restore"), OPERATION_MS),
     **dict.fromkeys(("snapshot.save", "snapshot.status", "snapshot.restore"), OPERATION_MS),
     **dict.fromkeys(("snapshot.list", "snapshot.verify"), OPERATION_MS),
 }

@@ -198,6 +198,6 @@ def chooses_files(body: bytes) -> bool:
         return True
     if call.method == "kv.restore":  # the page only undoes a deletion
         return not call.params.keys() <= {"key_base64", "revision", "until"}
-    if call.method == "service.add" or call.method.startswith("snapshot."):
+    if call.method in ("service.add", "kv.get") or call.method.startswith("snapshot."):
         return True
     return call.method == "dashboard" and not call.params.keys().isdisjoint({"directory", "drills"})

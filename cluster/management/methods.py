@@ -16,7 +16,7 @@ from conclave.cluster.model import backup, diagnosis, document, recovery
 from conclave.cluster.model.external import PROCEDURES, Kind
 from conclave.cluster.model.params import Params
 from conclave.cluster.model.reconfigured import Reconfigured
-from conclave.cluster.model.restored_keys import RestoredKeys, RevisionAt
+from conclave.cluster.model.restored_keys import PastKeys, RestoredKeys, RevisionAt
 from conclave.cluster.operations import params as data
 
 
@@ -71,6 +71,7 @@ SECTIONS: Mapping[str, Mapping[str, Method]] = {
         "snapshot.verify": Method(ALL, data.VerifySnapshots, backup.Verification),
         "snapshot.flush": Method(ALL, data.FlushChanges, "saved"),
         "snapshot.restore": Method(LOCAL, data.RestoreSnapshot, backup.RestoredSnapshot),
+        "kv.get": Method(ALL, data.ReadKeys, PastKeys),
         "kv.restore": Method(MAINTENANCE, data.RestoreKeys, RestoredKeys),
         "kv.revision": Method(ALL, data.FindRevision, RevisionAt),
         "save": Method(LOCAL, params.Save, "name ms"),

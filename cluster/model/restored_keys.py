@@ -1,4 +1,4 @@
-"""The JSON documents of `conclave kv restore`."""
+"""The JSON documents of `conclave kv restore`, and of the keys that `kv get` reads as they were."""
 
 from __future__ import annotations
 
@@ -16,6 +16,8 @@ KeyOutcome: TypeAlias = Literal[
     "expired",
     "conflicts",
     "too_large",
+    "refused",
+    "skipped",
 ]
 """The field of `RestoredKeys` that counts a key."""
 OUTCOMES: Final[tuple[KeyOutcome, ...]] = get_args(KeyOutcome)
@@ -40,6 +42,24 @@ class ListedKey(TypedDict):
     key: NotRequired[str]
     key_base64: NotRequired[str]
     """Instead of `key`, if that is not UTF-8."""
+    reason: NotRequired[str]
+    """Why a Kubernetes object is refused or skipped."""
+    hint: NotRequired[str]
+    """What to do about a refusal."""
+    fields: NotRequired[list[str]]
+    """The fields of a Kubernetes object that change, without values; [] = it is encrypted."""
+
+
+class KindCount(TypedDict):
+    """What the plan does with the objects of one kind."""
+
+    kind: str
+    """That of a custom resource ends with its group."""
+    created: int
+    changed: int
+    deleted: int
+    skipped: int
+    refused: int
 
 
 class RestoredKeys(TypedDict):
@@ -65,12 +85,21 @@ class RestoredKeys(TypedDict):
     """Keys that stay because they have changed after the plan was made."""
     too_large: int
     """Keys that the cluster's `--max-request-bytes` does not permit."""
+    refused: int
+    """Kubernetes objects that cannot be restored, such as one that is being deleted."""
+    skipped: int
+    """Objects of a namespace that are not needed, such as Events."""
     unknown: int
     """Keys of a transaction that got no response."""
     remaining: int
     """Keys that were not sent, because the restore has stopped."""
     keys: list[ListedKey]
     """Up to 20 keys for each outcome, except `unchanged`."""
+    namespace: str | None
+    kinds: list[KindCount]
+    """The plan for a namespace."""
+    notes: list[str]
+    """Facts about that plan, for people."""
     transactions: int
     """The restore is atomic if it has only one."""
     revision: int
@@ -81,6 +110,30 @@ class RestoredKeys(TypedDict):
     """The next step if there is nothing to write; "" = there is."""
     warnings: list[str]
     ms: float
+
+
+class PastKey(TypedDict):
+    """A key as it was."""
+
+    key_base64: str
+    value_base64: str
+    create_revision: int
+    mod_revision: int
+    version: int
+
+
+class PastKeys(TypedDict):
+    """Keys as they were."""
+
+    revision: int
+    snapshot: str | None
+    """null = they are from the cluster's history."""
+    at: RevisionAt | None
+    kvs: list[PastKey]
+    """In the order of keys, up to the limit and up to 8 MiB."""
+    count: int
+    more: bool
+    warnings: list[str]
 
 
 def as_bytes(text: str) -> bytes:

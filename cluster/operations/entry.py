@@ -12,8 +12,10 @@ from __future__ import annotations
 
 import os
 import time
-from collections.abc import Sequence
+import warnings
+from collections.abc import Callable, Sequence
 from contextlib import ExitStack, suppress
+from functools import partial
 from pathlib import Path
 from typing import IO, TYPE_CHECKING, Any, Self, cast
 
@@ -25,6 +27,7 @@ from conclave.cluster.model.backup import RestoredSnapshot
 from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.model.errors import (
     ClusterError,
+    Conflict,
     Held,
     NoCluster,
     NotRunning,
@@ -34,12 +37,15 @@ from conclave.cluster.model.errors import (
 )
 from conclave.cluster.model.params import Params
 from conclave.cluster.model.recovery import Recovery, command_for
-from conclave.cluster.model.restored_keys import RestoredKeys
-from conclave.cluster.operations.params import RestoreKeys, RestoreSnapshot
+from conclave.cluster.model.restored_keys import RestoredKeys, RevisionAt
+from conclave.cluster.operations.access import Access
+from conclave.cluster.operations.params import FromSource, ReadKeys, RestoreKeys, RestoreSnapshot
 
 if TYPE_CHECKING:
-    from conclave.cluster.operations.backups.state import State, Wanted
+    from conclave.cluster.operations.backups.state import State
+    from conclave.cluster.operations.keys.reading import Past
     from conclave.cluster.operations.stopped import Stopped
+    from conclave.node.proto.rpc_pb2 import RangeRequest
 
 # The methods import most modules themselves, because a call of the supervisor needs none of them.
 
@@ -81,7 +87,7 @@ class Operations:
         self, params: RestoreSnapshot, stream: IO[bytes] | None = None
     ) -> RestoredSnapshot:
         """Replace the data of all nodes. `stream` has the snapshot instead of `params.path`."""
-        from conclave.cluster.operations.backups.state import Wanted
+        from conclave.cluster.operations.backups.state import Wanted, build
 
         began_s, cluster = time.monotonic(), self._find()
         status = cluster if isinstance(cluster, dict) else None
@@ -91,7 +97,7 @@ class Operations:
         )
         state = None
         if not stream and wanted.needs_building:
-            built, state = self._state(cluster, wanted)
+            built, state = self._state(cluster, partial(build, wanted))
             path = _printable(state.facts["path"])
             params = replace(params, copy=built, path=path, at=None, revision=None)
         elif copy := self._copy_for(cluster, stream or params.path, command):
@@ -112,7 +118,9 @@ class Operations:
 
             command = "conclave kv restore KEY --from - --dry-run"
             if wanted := backup_choice.wanted_by(params):
-                built, state = self._state(status, wanted)
+                built, state = self._state(
+                    status, partial(backup_choice.named_build, params, wanted)
+                )
                 params = replace(params, copy=built, at=None, revision=state.facts["revision"])
             elif copy := self._copy_for(status, source, command):
                 params = replace(params, copy=copy, snapshot=_printable(source))
@@ -132,6 +140,38 @@ class Operations:
             done["at"] = backup_choice.revision_at(state)
             done["warnings"][:0] = state.warnings
         return done
+
+    def read_keys(self, access: Access, source: FromSource, request: RangeRequest) -> Past:
+        """Read keys as they were, in this process. With a snapshot, `access` may be empty."""
+        from conclave.cluster.operations.backups.catalogue import directory_of
+        from conclave.cluster.operations.keys.reading import read
+
+        source.check_source()
+        at, name = None, self._client.name
+        if source.at is not None and source.snapshot is None and access.status:
+            try:
+                at = cast("RevisionAt", self._client.call("kv.revision", at=source.at))
+            except Conflict:
+                if not directory_of(name, access.data):
+                    raise  # else the backups may have the time
+        if not os.path.isfile(source.snapshot or ""):
+            self.flush_changes()
+        return read(access, source, at, request, name)
+
+    def past_values(self, params: ReadKeys) -> dict[bytes, bytes]:
+        """As `read_keys`, with the supervisor's rights. It issues the warnings."""
+        from conclave.cluster.client.etcd_access import cluster_errors
+        from conclave.cluster.operations.keys.reading import range_of
+
+        request, access = range_of(params), Access()
+        if params.snapshot is None:
+            token, login = self._client.credentials()
+            access = Access(self._client.status(), token=token, cluster_login=login)
+        with cluster_errors("get"):
+            past = self.read_keys(access, params, request)
+        for text in past.warnings:
+            warnings.warn(text, RuntimeWarning, stacklevel=3)
+        return {each.key: each.value for each in past.response.kvs}
 
     def flush_changes(self) -> None:
         """Have the recorded changes saved, before this process reads the backups."""
@@ -172,14 +212,17 @@ class Operations:
             error.hint = (status and hint_before_restart(status)) or error.hint
             raise
 
-    def _state(self, cluster: StatusDocument | Stopped, wanted: Wanted) -> tuple[str, State]:
+    def _state(
+        self, cluster: StatusDocument | Stopped, build: Callable[[str, Path, Path], State]
+    ) -> tuple[str, State]:
         """A state from scheduled backups, and the path of its copy. One object builds one state, so
         that a plan and its application agree although time passes."""
         from conclave.cluster.operations.handover import state_in
 
         if self._built is None:
             self.flush_changes()
-            built = state_in(_data_of(cluster), self._client.name, wanted)
+            data = _data_of(cluster)
+            built = state_in(data, partial(build, self._client.name, data))
             self._built = self._files.enter_context(built)
         return str(self._built[0]), self._built[1]
 

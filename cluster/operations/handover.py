@@ -7,7 +7,7 @@ backups. It has the credentials and the key, and its plan and the application sh
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import IO
@@ -15,7 +15,7 @@ from typing import IO
 from conclave.cluster.directories.space import check_room, stopping_at_reserve
 from conclave.cluster.operations.backups.files import writing
 from conclave.cluster.operations.backups.read import name_of, opened, reading
-from conclave.cluster.operations.backups.state import State, Wanted, build
+from conclave.cluster.operations.backups.state import State
 from conclave.cluster.operations.stores.scratch import Scratch, disk_refusal, give_to_owner
 from conclave.cluster.settings.config import ClusterPaths
 from conclave.node.storage.snapshot_copy import COPYING, NoCopy, unpack
@@ -54,11 +54,11 @@ def copy_in(data: Path, file: Path | IO[bytes], command: str) -> Iterator[Path]:
 
 
 @contextmanager
-def state_in(data: Path, cluster: str, wanted: Wanted) -> Iterator[tuple[Path, State]]:
-    """As `copy_in`, for a state that has to be built. Raises like `build`."""
+def state_in(data: Path, build: Callable[[Path], State]) -> Iterator[tuple[Path, State]]:
+    """As `copy_in`, for a state that has to be built. `build` gets a directory for its files."""
     paths = ClusterPaths(data, Path())
     with shared_directory(data) as directory:
-        state, copy = build(wanted, cluster, data, directory), directory / "snapshot.db"
+        state, copy = build(directory), directory / "snapshot.db"
         with writing(copy, ""), open(copy, "xb") as target:
             check_room("a copy of the snapshot", data, state.snapshot.database.used_bytes)
             target.writelines(state.snapshot.pieces())

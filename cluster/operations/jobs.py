@@ -29,7 +29,7 @@ from conclave.cluster.model.backup import (
 )
 from conclave.cluster.model.document import Alarm
 from conclave.cluster.model.recovery import RecoveryPlan
-from conclave.cluster.model.restored_keys import RestoredKeys, RevisionAt
+from conclave.cluster.model.restored_keys import PastKeys, RestoredKeys, RevisionAt
 from conclave.cluster.operations import params as api
 from conclave.cluster.operations.access import Access
 
@@ -85,6 +85,15 @@ def restore_keys(
     from conclave.cluster.operations.keys.job import run
 
     return run(access, params, at, uninterrupted)
+
+
+def read_keys(access: Access, params: api.ReadKeys, at: RevisionAt | None) -> PastKeys:
+    """`at` is as for `restore_keys`."""
+    from conclave.cluster.operations.keys.reading import range_of, read
+
+    request = range_of(params)
+    request.limit = params.limit
+    return read(access, params, at, request, "").document()
 
 
 def compact_history(access: Access, params: api.Compact) -> int:

@@ -12,6 +12,7 @@ from typing import Annotated
 
 import msgspec
 
+from conclave.cluster.kubernetes.layout import NAMESPACE_NAME
 from conclave.cluster.model.backup import LATEST, is_s3
 from conclave.cluster.model.errors import BadRequest
 from conclave.cluster.model.params import Milliseconds, Params
@@ -172,17 +173,9 @@ class RestoreSnapshot(OnState, frozen=True, kw_only=True):
         return " ".join(filter(None, words))
 
 
-class RestoreKeys(Params, frozen=True):
-    """Write keys again as they were, as `conclave kv restore --yes` does. Give `revision`, `at` or
-    `snapshot`. If some keys were not written, the error's `data` has the fields of the result. The
-    restore goes on if the client disconnects."""
+class FromSource(Params, frozen=True):
+    """Base class of commands that read keys as they were."""
 
-    key: str | None = None
-    """The key, or with `prefix` the beginning of the keys. It or `key_base64` is required."""
-    key_base64: str | None = None
-    """Instead of `key`, if that is not UTF-8."""
-    prefix: bool = False
-    """Restore all keys that begin with `key`."""
     revision: Revision | None = None
     """As they were at this revision. With `snapshot`, it is a revision of that source."""
     at: str | None = None
@@ -192,12 +185,76 @@ class RestoreKeys(Params, frozen=True):
     name. Without it, the cluster's backups are read if its history is compacted."""
     identity: str | None = None
     """The absolute path of the file with the private key, for encrypted backups."""
+    skip_hash_check: bool = False
+    """Accept a `snapshot` without a checksum."""
+
+    def __post_init__(self) -> None:
+        _check_absolute(self, "identity")
+        _check_location(self, "snapshot")
+
+    def check_source(self, *, is_required: bool = True) -> None:
+        """Raise `BadRequest` unless the parameters name one state."""
+        if is_required and self.revision is None and self.at is None and self.snapshot is None:
+            raise BadRequest(
+                "a revision, a time or a snapshot is required",
+                hint="add --at 10m for ten minutes ago, --rev N, or --from SNAPSHOT",
+            )
+        if self.at is not None and self.revision is not None:
+            raise BadRequest(
+                "a time and a revision are mutually exclusive", hint="omit --at or --rev"
+            )
+
+
+class OnKeys(FromSource, frozen=True):
+    """Base class of commands that also name the keys."""
+
+    key: str | None = None
+    """The key, or with `prefix` the beginning of the keys."""
+    key_base64: str | None = None
+    """Instead of `key`, if that is not UTF-8."""
+    prefix: bool = False
+    """Match all keys that begin with `key`."""
+
+    def checked_key(self) -> bytes:
+        """The key. Raises `BadRequest` unless the parameters name some keys and one source."""
+        if (self.key is None) == (self.key_base64 is None):
+            raise BadRequest("either 'key' or 'key_base64' is required")
+        if not (key := self._decoded_key()) and not self.prefix:
+            raise BadRequest("the key is empty", hint="for all keys, use '' with --prefix")
+        self.check_source()
+        return key
+
+    def _decoded_key(self) -> bytes:
+        try:
+            return as_bytes(self.key or "") + b64decode(self.key_base64 or "", validate=True)
+        except ValueError:
+            raise BadRequest("'key_base64' is not valid base64") from None
+
+
+class ReadKeys(OnKeys, frozen=True):
+    """Read keys as they were, as `conclave kv get --at` and `--from` do. Give `revision`, `at` or
+    `snapshot`. For the present keys, use etcd's API."""
+
+    limit: Annotated[int, msgspec.Meta(ge=1, le=10_000)] = 1_000
+    """The most keys to return."""
+
+
+class RestoreKeys(OnKeys, frozen=True):
+    """Write keys again as they were, as `conclave kv restore --yes` does. Give a key with
+    `revision`, `at` or `snapshot`, or give `namespace`. If some keys were not written, the error's
+    `data` has the fields of the result. The restore goes on if the client disconnects."""
+
+    namespace: str | None = None
+    """Restore this Kubernetes namespace with its objects. `key` is then the name of an object. The
+    default state is the last one before the deletion began."""
+    kinds: tuple[str, ...] = ()
+    """Only the objects of these kinds, such as `Secret` or `widgets.example.com`."""
+    etcd_prefix: str | None = None
+    """The API server's `--etcd-prefix`. Default: `/registry`."""
     until: Revision | None = None
     """Keep the keys that have changed after this revision."""
     delete_extras: bool = False
     """Delete the keys that were created since."""
-    skip_hash_check: bool = False
-    """Accept a `snapshot` without a checksum."""
     dry_run: bool = False
     """Only return what would change."""
     planned_at: Revision | None = None
@@ -219,8 +276,12 @@ class RestoreKeys(Params, frozen=True):
 
     def __post_init__(self) -> None:
         _check_absolute(self, "list_to", "copy", "tmpdir", "cacert", "cert", "cert_key")
-        _check_absolute(self, "identity")
-        _check_location(self, "snapshot")
+        OnKeys.__post_init__(self)
+
+    @property
+    def seeks_deletion(self) -> bool:
+        """Whether the state is the last one before the deletion of the namespace began."""
+        return self.namespace is not None and self.revision is None and self.at is None
 
     def for_plan(self, plan: RestoredKeys) -> RestoreKeys:
         """The parameters that apply the plan of a dry run. `at` and `latest` would move on."""
@@ -230,25 +291,23 @@ class RestoreKeys(Params, frozen=True):
         return msgspec.structs.replace(fixed, at=None, revision=plan["source_revision"])
 
     def checked_key(self) -> bytes:
-        """The key. Raises `BadRequest` unless the parameters name some keys and one source."""
-        if (self.key is None) == (self.key_base64 is None):
-            raise BadRequest("kv.restore requires either 'key' or 'key_base64'")
-        try:
-            key = as_bytes(self.key or "") + b64decode(self.key_base64 or "", validate=True)
-        except ValueError:
-            raise BadRequest("'key_base64' is not valid base64") from None
-        if not key and not self.prefix:
-            raise BadRequest("the key is empty", hint="for all keys, use '' with --prefix")
-        if self.revision is None and self.at is None and self.snapshot is None:
+        """With `namespace`, the name of an object; b"" = all."""
+        if self.namespace is None:
+            if self.kinds or self.etcd_prefix is not None:
+                raise BadRequest("--kind and --etcd-prefix need --namespace")
+            return OnKeys.checked_key(self)
+        if not NAMESPACE_NAME.fullmatch(self.namespace):
             raise BadRequest(
-                "a revision, a time or a snapshot is required",
-                hint="add --at 10m for ten minutes ago, --rev N, or --from SNAPSHOT",
+                f"{self.namespace!a} is not a valid name of a namespace",
+                hint="use lowercase letters, digits and hyphens",
             )
-        if self.at is not None and self.revision is not None:
+        if self.prefix or b"/" in (name := self._decoded_key()):
             raise BadRequest(
-                "a time and a revision are mutually exclusive", hint="omit --at or --rev"
+                "--namespace takes the name of an object, but not a key or a prefix",
+                hint="for example: --namespace shop --kind Secret db",
             )
-        return key
+        self.check_source(is_required=False)
+        return name
 
 
 def key_params(key: str | bytes) -> dict[str, str]:

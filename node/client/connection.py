@@ -250,6 +250,11 @@ class Connection:
         self._grpc.send(call_id, message.SerializeToString())
         return call_id
 
+    def request_progress(self, watch: int) -> None:
+        """Ask for the revision up to which the call of `open_watch` has sent all events."""
+        message = rpc.WatchRequest(progress_request=rpc.WatchProgressRequest())
+        self._grpc.send(watch, message.SerializeToString())
+
     def open_stream(
         self, method: str, request: bytes, metadata: Headers = (), bytes_max: int = 0
     ) -> None:

@@ -141,6 +141,7 @@ class AsyncCluster:
     snapshots = _async_method(Cluster.snapshots)
     backup_periods = _async_method(Cluster.backup_periods)
     verify_snapshots = _async_method(Cluster.verify_snapshots)
+    past_keys = _async_method(Cluster.past_keys)
     restore_keys = _async_method(Cluster.restore_keys)
     reconfigure = _async_method(Cluster.reconfigure)
     recover = _async_method(Cluster.recover)

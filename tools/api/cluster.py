@@ -62,7 +62,7 @@ from conclave.cluster.model.reconfigured import Reconfigured
 from conclave.cluster.model.recovery import Recovery
 from conclave.cluster.model.restored_keys import RestoredKeys
 from conclave.cluster.operations.entry import Operations
-from conclave.cluster.operations.params import RestoreKeys, RestoreSnapshot, key_params
+from conclave.cluster.operations.params import ReadKeys, RestoreKeys, RestoreSnapshot, key_params
 from conclave.cluster.settings.engine_defaults import default_config
 from conclave.cluster.settings.variables import program_variables
 from conclave.tools.api.diagnostics import with_diagnostics
@@ -597,11 +597,33 @@ class Cluster(Nodes):
         with Operations(self.client, conclave_command()) as operations:
             return operations.restore_snapshot(params)
 
-    def restore_keys(
+    def past_keys(
         self,
         key: str | bytes,
         *,
         prefix: bool = False,
+        revision: int | None = None,
+        at: str | None = None,
+        snapshot: str | os.PathLike[str] | None = None,
+        identity: str | os.PathLike[str] | None = None,
+    ) -> dict[bytes, bytes]:
+        """Keys and their values as they were, as `conclave kv get --at` and `--from`.
+
+        The arguments are as for `restore_keys`. With `snapshot`, the cluster need not run.
+        """
+        given = {**key_params(key), "prefix": prefix, **_state(at, revision, identity)}
+        given["snapshot"] = None if snapshot is None else _backup(snapshot)
+        with Operations(self.client) as operations:
+            return operations.past_values(parse_params("kv.get", given, ReadKeys))
+
+    def restore_keys(
+        self,
+        key: str | bytes = "",
+        *,
+        prefix: bool = False,
+        namespace: str | None = None,
+        kinds: str | Sequence[str] = (),
+        etcd_prefix: str | None = None,
         revision: int | None = None,
         at: str | None = None,
         snapshot: str | os.PathLike[str] | None = None,
@@ -614,6 +636,10 @@ class Cluster(Nodes):
         """Write keys again as they were, as `conclave kv restore --yes`. Other keys stay.
 
         Args:
+            namespace: a Kubernetes namespace with its objects, by default as they were before its
+                deletion began. `key` is then the name of an object.
+            kinds: only the objects of these kinds, such as `"Secret"`.
+            etcd_prefix: the API server's `--etcd-prefix`, if that is not `/registry`.
             revision: as they were at this revision, of the cluster or of `snapshot`.
             at: as they were at this time, such as `"10m"` for ten minutes ago.
             snapshot: as they are in a source of `restore_snapshot`. Without it, the scheduled
@@ -630,6 +656,9 @@ class Cluster(Nodes):
         given = {
             **key_params(key),
             "prefix": prefix,
+            "namespace": namespace,
+            "kinds": [kinds] if isinstance(kinds, str) else kinds,
+            "etcd_prefix": etcd_prefix,
             **_state(at, revision, identity),
             "snapshot": None if snapshot is None else _backup(snapshot),
             "until": until,

@@ -37,7 +37,7 @@ from conclave.cluster.supervisor.table import Node
 
 WITH_TOKEN: Final = frozenset(
     {"token", "kv.restore", "snapshot.save", "compact", "alarm.list", "alarm.disarm"}
-    | {"backup", "defrag", "transfer", "restart", "diagnose"}
+    | {"backup", "defrag", "transfer", "restart", "diagnose", "kv.get"}
 )
 CHECK_EVERY_S: Final = 30.0
 """Between commands, the dashboard needs the token, and the health a rejected password."""

@@ -1,4 +1,4 @@
-"""The commands that restore keys, find the revision for a time, and compact the history.
+"""The commands that read or restore past keys, find the revision for a time, and compact.
 
 Restores and compactions run one at a time, in a queue of their own, because a restore reads the
 history. A restore that has begun goes on without its client, so the event `keys.restored` has the
@@ -19,7 +19,7 @@ from conclave.cluster.management.data.revision_recorder import RevisionRecorder
 from conclave.cluster.model.errors import ClusterError, Conflict, OutcomeUnknown, WaitTimeout
 from conclave.cluster.model.restored_keys import WRITTEN, RevisionAt
 from conclave.cluster.operations import jobs
-from conclave.cluster.operations.params import Compact, FindRevision, RestoreKeys
+from conclave.cluster.operations.params import Compact, FindRevision, OnKeys, ReadKeys, RestoreKeys
 from conclave.cluster.operations.turns import Turns
 from conclave.cluster.operations.worker import Worker, WorkerExited
 
@@ -44,7 +44,10 @@ class KeyCommands:
         self._backups = backups
         self._turns = Turns()
         commands.register(
-            kv_restore=self._restore, kv_revision=self._revision, compact=self._compact
+            kv_get=self._get,
+            kv_restore=self._restore,
+            kv_revision=self._revision,
+            compact=self._compact,
         )
 
     async def close(self) -> None:
@@ -60,15 +63,25 @@ class KeyCommands:
         limit = None if params.timeout_ms is None else Deadline(params.timeout_ms, fixed=True)
         return {"revision": await self._turns.run("compact", compact, limit)}
 
-    async def _restore(self, params: RestoreKeys) -> Result:
+    async def _get(self, params: ReadKeys) -> Result:
+        at = self._checked_time(params)
+        await self._backups.flush()
+        return await self._turns.run(
+            "kv get", partial(self._worker.run, jobs.read_keys, params, at)
+        )
+
+    def _checked_time(self, params: OnKeys) -> RevisionAt | None:
         params.checked_key()  # a mistake does not wait in the queue
-        at = None
         try:
             if params.at is not None and params.snapshot is None:
-                at = self._revisions.revision_at(params.at)
+                return self._revisions.revision_at(params.at)
         except Conflict:
             if self._backups.document() is None:
                 raise  # else the job looks for the time in the backups
+        return None
+
+    async def _restore(self, params: RestoreKeys) -> Result:
+        at = self._checked_time(params)
         if not params.copy:
             await self._backups.flush()
         return await self._turns.run("kv restore", partial(self._run, params, at))

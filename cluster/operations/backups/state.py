@@ -50,6 +50,11 @@ class Wanted(NamedTuple):
     skip_hash_check: bool = False
 
     @property
+    def is_file(self) -> bool:
+        """Whether the source is one snapshot. May raise `BadRequest` for S3."""
+        return self.source != LATEST and _is_file(self.source)
+
+    @property
     def needs_building(self) -> bool:
         """False for a file that can be read as it is, and for stores that were set aside."""
         if self.source == LATEST or is_s3(self.source) or self.at or self.revision:
@@ -91,20 +96,11 @@ def build(
         ClusterError: there is no such state, or it cannot be read.
     """
     data, until, source = data or describe(cluster).directory, _until(wanted), wanted.source
-    if source != LATEST and _is_file(source):
+    if wanted.is_file:
         return _of_file(wanted, until, directory)
-    location = catalogue.directory_of(cluster, data) if source == LATEST else source
-    if not location:
-        text = f"cluster {cluster!r} has no scheduled backups"
-        raise BadRequest(text, hint=catalogue.WITHOUT_DIRECTORY)
+    location = _location(source, cluster, data)
     known = catalogue.known_writes(cluster, data, location)
-    shelf = catalogue.shelf_at(location, data, is_named=source != LATEST)
-    if source == LATEST:
-        found = catalogue.listed_on(shelf, cluster, data, is_named=False)
-    else:
-        found = catalogue.of_one_cluster(shelf, cluster, data)
-    if present:
-        found["snapshots"] = [each for each in found["snapshots"] if not each["kept"]]
+    shelf, found = shelf_of(wanted, cluster, data, present=present)
     with fetching(location, directory):
         state = _Builder(shelf, found, until, Identity(wanted.identity), directory).build(cluster)
     base = next(each for each in shelf.backups if each.path == state.facts["path"])
@@ -116,6 +112,28 @@ def build(
     if source != LATEST and (rival := _rival(base, shelf, found)):
         state.warnings.append(f"another machine has backed up a cluster of this name too: {rival}")
     return state
+
+
+def shelf_of(
+    wanted: Wanted, cluster: str, data: Path | None, *, present: bool = False
+) -> tuple[Shelf, SnapshotList]:
+    """The backups in a source that is not a file. The arguments and errors are as for `build`."""
+    data, source = data or describe(cluster).directory, wanted.source
+    shelf = catalogue.shelf_at(_location(source, cluster, data), data, is_named=source != LATEST)
+    if source == LATEST:
+        found = catalogue.listed_on(shelf, cluster, data, is_named=False)
+    else:
+        found = catalogue.of_one_cluster(shelf, cluster, data)
+    if present:
+        found["snapshots"] = [each for each in found["snapshots"] if not each["kept"]]
+    return shelf, found
+
+
+def _location(source: str, cluster: str, data: Path) -> str:
+    if location := catalogue.directory_of(cluster, data) if source == LATEST else source:
+        return location
+    text = f"cluster {cluster!r} has no scheduled backups"
+    raise BadRequest(text, hint=catalogue.WITHOUT_DIRECTORY)
 
 
 def _rival(base: Backup, shelf: Shelf, found: SnapshotList) -> str:

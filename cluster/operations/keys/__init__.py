@@ -6,8 +6,10 @@ sources     the keys at a revision of the cluster, or in a snapshot
 backup_choice   the scheduled backups as a source, also behind a compaction
 plan        the writes that would make the keys equal to the source
 writer      sends the writes, each guarded by the key's revision at the plan
+objects/    what it knows about Kubernetes: refusals, and the restore of a namespace
 restore     these steps in their order, and their report
 job         a restore for the management socket
+reading     `kv get --at` and `--from`, which read the same sources
 spool       keeps the plan on disk if it is large
 timeline    the supervisor's record of revisions by time, for `--at`; see also `moment`
 """

@@ -8,6 +8,8 @@ import tempfile
 from contextlib import suppress
 from pathlib import Path
 
+from msgspec.structs import replace
+
 from conclave.cluster.model.backup import LATEST
 from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.model.errors import BadRequest
@@ -15,20 +17,42 @@ from conclave.cluster.model.restored_keys import RevisionAt
 from conclave.cluster.operations.backups import catalogue
 from conclave.cluster.operations.backups.state import State, Wanted, build
 from conclave.cluster.operations.destination.encryption import NoKey
+from conclave.cluster.operations.keys.objects import deletion
+from conclave.cluster.operations.keys.request import request_of
 from conclave.cluster.operations.keys.sources import Compacted, History
-from conclave.cluster.operations.params import RestoreKeys
+from conclave.cluster.operations.params import FromSource, RestoreKeys
+
+
+def named_state(source: FromSource) -> Wanted | None:
+    """The state that `snapshot` names; None = it is a file that can be read as it is."""
+    assert source.snapshot is not None
+    fields = source.at, source.revision, source.identity, source.skip_hash_check
+    return wanted if (wanted := Wanted(source.snapshot, *fields)).needs_building else None
 
 
 def wanted_by(params: RestoreKeys) -> Wanted | None:
-    """The state that `snapshot` names; None = it is a file whose history can be read as it is."""
+    """As `named_state`. A restore can read the history of a file, too."""
     if params.snapshot is None or params.copy:
         return None
-    wanted = Wanted(params.snapshot, params.at, None, params.identity, params.skip_hash_check)
-    return wanted._replace(revision=params.revision) if wanted.needs_building else None
+    wanted = named_state(replace(params, revision=None))
+    return wanted and wanted._replace(revision=params.revision)
+
+
+def named_build(
+    params: RestoreKeys, wanted: Wanted, cluster: str, data: Path | None, directory: Path
+) -> State:
+    """Build the state of `wanted_by`. Raises `ClusterError`."""
+    found = None
+    if params.seeks_deletion and not wanted.is_file:
+        found = deletion.in_backups(request_of(params), deletion.Backups(wanted, cluster, data))
+    if found is None:
+        return build(wanted, cluster, data, directory)
+    state = build(wanted._replace(revision=found.revision), cluster, data, directory)
+    return state._replace(warnings=[*found.warnings, *state.warnings])
 
 
 def state_for(
-    params: RestoreKeys, at: RevisionAt | None, history: History, status: StatusDocument | None
+    params: FromSource, at: RevisionAt | None, history: History, status: StatusDocument | None
 ) -> State | None:
     """The source of the keys; None = it is the cluster's history, or a file.
 
@@ -45,8 +69,8 @@ def state_for(
             hint="name the directory of the backups, or a snapshot",
         )
     cluster, data = (status["cluster"], Path(status["directory"])) if status else ("", directory)
-    if wanted := wanted_by(params):
-        return build(wanted, cluster, data, directory)
+    if isinstance(params, RestoreKeys) and (wanted := wanted_by(params)):
+        return named_build(params, wanted, cluster, data, directory)
     if params.snapshot or status is None or not catalogue.directory_of(cluster, data):
         return None
     wanted = Wanted(LATEST, params.at, params.revision, params.identity)

@@ -18,7 +18,8 @@ from conclave.cluster.model.external import check_quorum
 from conclave.cluster.model.restored_keys import ListedKey, RestoredKeys, RevisionAt
 from conclave.cluster.operations.access import Access
 from conclave.cluster.operations.keys.backup_choice import state_for
-from conclave.cluster.operations.keys.request import Request
+from conclave.cluster.operations.keys.objects import deletion
+from conclave.cluster.operations.keys.request import Request, request_of
 from conclave.cluster.operations.keys.restore import KeyRestore
 from conclave.cluster.operations.keys.sources import History
 from conclave.cluster.operations.params import RestoreKeys
@@ -43,26 +44,23 @@ def run(
         check_quorum(status, "kv restore")
     if params.tmpdir:
         tempfile.tempdir = params.tmpdir
-    request = Request(
-        key=params.checked_key(),
-        prefix=params.prefix,
-        revision=at["revision"] if at else params.revision or 0,
-        snapshot=params.snapshot or "",
-        until=params.until or 0,
-        planned_at=params.planned_at or 0,
-        copy=params.copy or "",
-        identity=params.identity or "",
-        delete_extras=params.delete_extras,
-        skip_hash_check=params.skip_hash_check,
-        connection=_options_for_hints(access, params),
-    )
+    request = request_of(params, _options_for_hints(access, params))
+    if at:
+        request = msgspec.structs.replace(request, revision=at["revision"])
     endpoints = serving_endpoints(status) if status else access.endpoints
     with ExitStack() as stack:
         trusted = _trusted_client(_as_asked(access, params), endpoints, request)
         client, warnings = stack.enter_context(trusted)
         try:
-            state = state_for(params, at, History(client, request), status)
-            restore = KeyRestore(client, request, status, at, warnings, state)
+            history, notes = History(client, request), []
+            if params.seeks_deletion and not params.snapshot:
+                backups = status and deletion.own_backups(request, status["cluster"], access.data)
+                found = deletion.in_cluster(history, request, backups or None)
+                params = msgspec.structs.replace(params, revision=found.revision)
+                request = msgspec.structs.replace(request, revision=found.revision)
+                notes, warnings = found.notes, [*warnings, *found.warnings]
+            state = state_for(params, at, history, status)
+            restore = KeyRestore(client, request, status, at, warnings, state, notes)
             plan = stack.enter_context(closing(restore)).make_plan()
         except (KeyboardInterrupt, SystemExit) as interruption:
             add_response(interruption, {"error": Interrupted().document()})

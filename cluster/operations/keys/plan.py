@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
-from base64 import b64encode
+from base64 import b64decode, b64encode
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import closing
+from itertools import chain
 from typing import Final, NamedTuple
 
 import msgspec
 
 from conclave import progress
 from conclave.cluster.model.restored_keys import KeyOutcome, ListedKey
-from conclave.cluster.operations.keys.spool import Spool
+from conclave.cluster.operations.keys.spool import MEMORY_BYTES, Spool
 from conclave.node.client.ranges import is_same, paired
 from conclave.node.proto import kv_pb2
 
@@ -50,6 +52,14 @@ class Write(msgspec.Struct, frozen=True, array_like=True, gc=False):
         return (present.value, present.lease) == (self.value, self.lease)
 
 
+class Omission(NamedTuple):
+    """Why a write is taken out of the plan."""
+
+    outcome: KeyOutcome
+    reason: str
+    hint: str = ""
+
+
 class Tally:
     """Counts keys by their outcome, and keeps the first names of each."""
 
@@ -57,6 +67,7 @@ class Tally:
         self.counts: Counter[KeyOutcome] = Counter()
         self.listed: list[ListedKey] = []
         self._listed_bytes: Counter[KeyOutcome] = Counter()
+        self._reasons: Counter[str] = Counter()
 
     def add(self, outcome: KeyOutcome, key: bytes) -> None:
         self.counts[outcome] += 1
@@ -64,6 +75,16 @@ class Tally:
             self._listed_bytes[outcome] += len(key)
             if self._listed_bytes[outcome] <= LISTED_BYTES_MAX:
                 self.listed.append(listed(outcome, key))
+
+    def add_omission(self, key: bytes, omission: Omission) -> None:
+        """Each reason gets its names, so that many Events do not hide the others."""
+        outcome, reason, hint = omission
+        self.counts[outcome] += 1
+        self._reasons[outcome if hint else reason] += 1
+        if self._reasons[outcome if hint else reason] <= LISTED_MAX:
+            self.listed.append({**listed(outcome, key), "reason": reason})
+            if hint:
+                self.listed[-1]["hint"] = hint
 
     def add_writes(self, writes: list[Write]) -> None:
         outcomes = [write.outcome for write in writes]
@@ -81,6 +102,10 @@ def listed(outcome: KeyOutcome, key: bytes) -> ListedKey:
         return {"outcome": outcome, "key_base64": b64encode(key).decode()}
 
 
+def key_of(key: ListedKey) -> bytes:
+    return key["key"].encode() if "key" in key else b64decode(key["key_base64"])
+
+
 class _Pair(NamedTuple):
     key: bytes
     wanted: kv_pb2.KeyValue | None
@@ -88,15 +113,45 @@ class _Pair(NamedTuple):
 
 
 class Plan:
-    """The writes of a restore, in the order of keys. Close it to free their file."""
+    """The writes of a restore. Close it to free their files."""
 
     def __init__(self) -> None:
-        self.writes = Spool(Write)
+        self.levels = [Spool(Write)]
+        """Each is committed before the next one begins, and is in the order of keys."""
         self.to_write = Tally()
         self.left_out = Tally()
 
+    @property
+    def writes(self) -> Iterator[Write]:
+        return chain.from_iterable(self.levels)
+
     def close(self) -> None:
-        self.writes.close()
+        for level in self.levels:
+            level.close()
+
+    def omit(self, omissions: Mapping[bytes, Omission], additions: Iterable[Write] = ()) -> None:
+        """Take some writes out, and add others."""
+        before, self.to_write = self.levels[0], Tally()
+        self.levels[0] = Spool(Write)
+        with closing(before):
+            for write in chain(before, additions):
+                if omission := omissions.get(write.key):
+                    self.left_out.add_omission(write.key, omission)
+                else:
+                    self._add(write)
+
+    def arrange(self, levels: Mapping[bytes, int]) -> None:
+        """Divide the writes by the level of their keys."""
+        numbers, before = sorted({*levels.values()}), self.levels[0]
+        spools = {number: Spool(Write, MEMORY_BYTES // len(numbers)) for number in numbers}
+        self.levels = [*spools.values()]
+        with closing(before):
+            for write in before:
+                spools[levels[write.key]].add(write, write.size)
+
+    def _add(self, write: Write) -> None:
+        self.levels[0].add(write, write.size)
+        self.to_write.add(write.outcome, write.key)
 
     def compare(
         self,
@@ -106,12 +161,14 @@ class Plan:
         *,
         delete_extras: bool,
         is_alive: Callable[[int], bool],
+        review: Callable[[Write, kv_pb2.KeyValue | None], None],
     ) -> None:
         """Fill the plan.
 
         Args:
             until: the keys at a revision after which changes must stay; None = there is none.
             is_alive: whether the cluster has a lease of `wanted`.
+            review: gets each write, and the state that it replaces.
         """
         for number, (key, old, now, is_newer) in enumerate(_states(wanted, present, until)):
             if number % REPORT_KEYS == 0:
@@ -128,8 +185,8 @@ class Plan:
             else:
                 value, lease = (None, 0) if old is None else (old.value, old.lease)
                 write = Write(key, value, lease, 0 if now is None else now.mod_revision)
-                self.writes.add(write, write.size)
-                self.to_write.add(write.outcome, key)
+                self._add(write)
+                review(write, now)
 
 
 def _states(

@@ -7,7 +7,9 @@ from collections.abc import Iterable
 
 import msgspec
 
+from conclave.cluster.kubernetes.layout import DEFAULT_PREFIX, NAMESPACES, Layout
 from conclave.cluster.model.restored_keys import as_bytes
+from conclave.cluster.operations.params import RestoreKeys
 from conclave.node.machine.interval import prefix_range
 
 
@@ -15,7 +17,11 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
     """The keys and their source."""
 
     key: bytes
+    """With `namespace`, the name of an object; b"" = all."""
     prefix: bool = False
+    namespace: str = ""
+    kinds: tuple[str, ...] = ()
+    etcd_prefix: str = DEFAULT_PREFIX
     revision: int = 0
     """The keys return to this revision of the cluster, or of the snapshot; 0 = the snapshot's."""
     snapshot: str = ""
@@ -33,33 +39,76 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
     """The options with which a command reaches the same cluster. They have no password."""
 
     @property
+    def layout(self) -> Layout:
+        return Layout.at(self.etcd_prefix)
+
+    @property
     def range(self) -> tuple[bytes, bytes]:
-        """`key` and `range_end` for etcd's API."""
+        """`key` and `range_end` for etcd's API. For a namespace, those of its Namespace."""
+        if self.namespace:
+            return self.layout.key(NAMESPACES, self.namespace), b""
         return prefix_range(self.key) if self.prefix else (self.key, b"")
 
     def command(self, *options: str, **changes: object) -> str:
         """The command line of this request, with other values for some fields."""
         own = msgspec.structs.replace(self, **changes)
         words = ["--prefix"] if own.prefix else []
+        if own.namespace:
+            words += ["--namespace", own.namespace, *(f"--kind={kind}" for kind in own.kinds)]
+            is_default = own.layout == Layout.at(DEFAULT_PREFIX)
+            words += [] if is_default else ["--etcd-prefix", own.etcd_prefix]
         for name, value in (("from", own.snapshot), ("rev", own.revision), ("until", own.until)):
             words += [f"--{name}", str(value)] if value else []
         words += ["--delete-extras"] if own.delete_extras else []
         words += ["--identity", own.identity] if own.snapshot and own.identity else []
         words += ["--skip-hash-check"] if own.snapshot and own.skip_hash_check else []
-        return self.key_command("restore", *words, *options)
+        return own.key_command("restore", *words, *options)
+
+    def for_namespace(self, name: str, layout: Layout) -> str:
+        """The command that restores a namespace as it was before its deletion."""
+        prefix = layout.prefix.decode(errors="surrogateescape").rstrip("/") or "/"
+        whole = {"key": b"", "prefix": False, "revision": 0, "until": 0, "delete_extras": False}
+        return self.command(namespace=name, etcd_prefix=prefix, **whole)
+
+    def for_key(self, key: bytes) -> str:
+        """The command that restores one key from the same source."""
+        return self.command(key=key, namespace="", until=0, delete_extras=False)
 
     def source_advice(self) -> str:
         """How to find a source from before the wrong write."""
         if self.snapshot:
             return "If the snapshot has the wrong write, add --rev N, or use an older one."
+        if self.namespace:
+            return "Choose a time or revision before the wrong write."
         watch = self.key_command("watch", *["--prefix"] * self.prefix, "--rev", "1", "--json")
         return f"Choose a time or revision before the wrong write. To list the writes: {watch}"
 
     def key_command(self, verb: str, *options: str) -> str:
         """A command of `conclave kv` for the key."""
         key, words = self.key.decode(errors="surrogateescape"), (*options, *self.connection)
-        words = (*words, "--", key) if key.startswith("-") else (key, *words)
+        if key or not self.namespace:
+            words = (*words, "--", key) if key.startswith("-") else (key, *words)
         return joined(("conclave", "kv", verb, *words))
+
+
+def request_of(params: RestoreKeys, connection: tuple[str, ...] = ()) -> Request:
+    """Raises `BadRequest`, as `checked_key` does."""
+    return Request(
+        key=params.checked_key(),
+        prefix=params.prefix,
+        namespace=params.namespace or "",
+        kinds=params.kinds,
+        etcd_prefix=DEFAULT_PREFIX if params.etcd_prefix is None else params.etcd_prefix,
+        revision=params.revision or 0,
+        snapshot=params.snapshot or "",
+        until=params.until or 0,
+        planned_at=params.planned_at or 0,
+        copy=params.copy or "",
+        identity=params.identity or "",
+        delete_extras=params.delete_extras,
+        skip_hash_check=params.skip_hash_check,
+        connection=connection,
+    )
 
 
 def joined(words: Iterable[str]) -> str:

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import AbstractContextManager, nullcontext
+from contextlib import AbstractContextManager, nullcontext, suppress
 from itertools import chain
 from typing import Any, Final, cast
 
@@ -22,6 +22,7 @@ from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.model.errors import (
     BadRequest,
     ClusterError,
+    Conflict,
     Degraded,
     Interrupted,
     OutcomeUnknown,
@@ -31,13 +32,18 @@ from conclave.cluster.model.hints import NOSPACE
 from conclave.cluster.model.restored_keys import (
     OUTCOMES,
     WRITTEN,
+    KindCount,
     ListedKey,
     RestoredKeys,
     RevisionAt,
 )
 from conclave.cluster.operations.backups.state import State
 from conclave.cluster.operations.keys import backup_choice
-from conclave.cluster.operations.keys.plan import Keys, Plan, Tally, listed
+from conclave.cluster.operations.keys.objects import deletion, order
+from conclave.cluster.operations.keys.objects.fields import changed_fields, is_object
+from conclave.cluster.operations.keys.objects.namespace import NamespaceReview
+from conclave.cluster.operations.keys.objects.review import NAMED_MAX, Review
+from conclave.cluster.operations.keys.plan import Keys, Plan, Tally, Write, key_of, listed
 from conclave.cluster.operations.keys.request import Request, joined
 from conclave.cluster.operations.keys.sources import Compacted, History, Snapshot
 from conclave.cluster.operations.keys.writer import (
@@ -55,6 +61,9 @@ OTHERS_WROTE: Final = (
     "other clients wrote during the restore, and the undo also takes back their changes to these "
     "keys; to list each key first, add --dry-run -v"
 )
+LOOK_AGAIN_S: Final = 2.0
+"""The time after which the objects of a restored namespace are read again."""
+WAIT_STEP_S: Final = 0.1
 
 
 class KeyRestore:
@@ -68,6 +77,7 @@ class KeyRestore:
         at: RevisionAt | None = None,
         warnings: Sequence[str] = (),
         state: State | None = None,
+        notes: Sequence[str] = (),
     ) -> None:
         """Prepare the restore. It reads nothing yet.
 
@@ -76,6 +86,7 @@ class KeyRestore:
             at: the time from which the request's revision was derived.
             warnings: about the members, for the report.
             state: from scheduled backups. It replaces the request's source.
+            notes: about the choice of the source, for the report.
         """
         self._warnings, self._state, self._source = list(warnings), state, request.snapshot
         if state is not None:
@@ -92,6 +103,9 @@ class KeyRestore:
         self._began_s = time.monotonic()
         self._writer: Writer | None = None
         self._done = Tally()
+        self._notes = list(notes)
+        self._namespace: NamespaceReview | None = None
+        self._kinds: list[KindCount] = []
 
     def close(self) -> None:
         self._plan.close()
@@ -107,13 +121,23 @@ class KeyRestore:
             Conflict: a revision has been compacted.
             ClientError: a read failed.
         """
-        request, history = self._request, self._history
+        history = self._history
         built = self._state.snapshot if self._state else None
-        snapshot = Snapshot(request, built) if request.snapshot else None
-        newest = history.newest()
+        snapshot = Snapshot(self._request, built) if self._request.snapshot else None
+        if snapshot and self._request.namespace and not self._request.revision:
+            self._seek_deletion(snapshot)
+        request, newest = self._request, history.newest()
         self._planned_at = min(request.planned_at or newest, newest)
         self._source_revision = revision = request.revision or (snapshot.newest if snapshot else 0)
         self._check_revisions(snapshot)
+        if request.namespace:
+            self._namespace = NamespaceReview(history, request)
+            self._namespace.check_present()
+        namespace = self._namespace
+        review = namespace or Review(history, request)
+        wanted, present = (
+            (namespace.wanted, namespace.present) if namespace else (self._wanted, history.keys)
+        )
 
         def is_alive(lease: int) -> bool:
             """Another cluster may have given the ID to another lease."""
@@ -122,18 +146,63 @@ class KeyRestore:
 
         try:
             self._plan.compare(
-                self._wanted(snapshot or history, revision),
-                history.keys(self._planned_at),
-                history.keys(request.until) if request.until else None,
+                wanted(snapshot or history, revision),
+                present(self._planned_at),
+                present(request.until) if request.until else None,
                 delete_extras=request.delete_extras,
                 is_alive=is_alive,
+                review=review.note,
             )
         except Compacted as error:
             self._explain(error)
             raise
         self._warnings += snapshot.warnings if snapshot else []
+        self._finish(review)
         self._divide()
+        self._name_fields()
         return self.report()
+
+    def _seek_deletion(self, snapshot: Snapshot) -> None:
+        if found := deletion.in_snapshot(self._request, snapshot):
+            self._request = msgspec.structs.replace(self._request, revision=found.revision)
+            self._notes += found.notes
+            self._warnings += found.warnings
+
+    def _finish(self, review: Review) -> None:
+        """Apply a review to the plan. Raises `Conflict` if that leaves only refusals."""
+        plan, namespace = self._plan, self._namespace
+        review.finish()
+        self._warnings += review.warnings
+        if namespace:
+            self._kinds, self._notes = namespace.kinds(), [*self._notes, *namespace.notes]
+        if review.omissions or (namespace and namespace.additions):
+            plan.omit(review.omissions, namespace.additions if namespace else ())
+        if plan.left_out.counts["refused"] and not plan.to_write.counts.total():
+            refused = [each for each in plan.left_out.listed if each["outcome"] == "refused"]
+            first, more = refused[0], plan.left_out.counts["refused"] - 1
+            others = f"; {counted(more, 'other object')} cannot be restored either" if more else ""
+            raise Conflict(
+                f"cannot restore {_name(first)}: {first['reason']}{others}",
+                hint=first["hint"],
+                data={"keys": refused},
+            )
+
+    def _name_fields(self) -> None:
+        """Add the fields to the changed keys that the report names."""
+        named = {key_of(e): e for e in self._plan.to_write.listed if e["outcome"] == "changed"}
+        for write in self._plan.writes if named else ():
+            if entry := named.pop(write.key, None):
+                entry.update(self._listed(write))
+            if not named:
+                return
+
+    def _listed(self, write: Write) -> ListedKey:
+        entry = listed(write.outcome, write.key)
+        if write.outcome == "changed" and write.value and is_object(write.value):
+            with suppress(Compacted):
+                if present := self._history.get(write.key, self._planned_at):
+                    entry["fields"] = changed_fields(present.value, write.value)
+        return entry
 
     def _wanted(self, source: Snapshot | History, revision: int) -> Keys:
         """A source without the keys is a mistake, unless the request may delete them."""
@@ -187,18 +256,21 @@ class KeyRestore:
             limits.operations = int(given.get("max-txn-ops") or limits.operations)
         if can_probe(self._history):
             self._probe()
-        self._transactions = sum(1 for _ in self._limits.batches(self._plan.writes))
+        if self._namespace:
+            self._plan.arrange(self._namespace.levels(self._limits))
+        batches = chain.from_iterable(map(self._limits.batches, self._plan.levels))
+        self._transactions = sum(1 for _ in batches)
 
     def _probe(self) -> None:
         """Ask the server for its limit of operations, once."""
-        if not self._has_probed and (first := next(iter(self._plan.writes), None)):
+        if not self._has_probed and (first := next(self._plan.writes, None)):
             total = self._plan.to_write.counts.total()
             self._limits.operations = operations_max(self._history, first.key, total)
         self._has_probed = True
 
     def planned_keys(self) -> Iterator[ListedKey]:
         """All keys that the plan writes. A report names only the first ones."""
-        return (listed(write.outcome, write.key) for write in self._plan.writes)
+        return map(self._listed, self._plan.writes)
 
     # The writes.
 
@@ -217,20 +289,31 @@ class KeyRestore:
         """
         self._began_s = time.monotonic()
         self._writer = Writer(self._history, self._limits, self._done, self._planned_at)
-        steps, total = self._writer.steps(self._plan.writes), self._plan.to_write.counts.total()
+        total, namespace = self._plan.to_write.counts.total(), self._namespace
         try:
             self._probe()
-            while True:
-                with uninterrupted():
-                    if next(steps, True):
-                        break
-                progress.report("writing the keys", self._done.counts.total(), total)
+            pause_s = 0.0
+            for level in self._plan.levels:
+                _wait(pause_s)
+                steps, before = self._writer.steps(level), self._done.counts.total()
+                while True:
+                    with uninterrupted():
+                        if next(steps, True):
+                            break
+                    progress.report("writing the keys", self._done.counts.total(), total)
+                if namespace and not namespace.exists:
+                    pause_s = order.pause_s(self._done.counts.total() - before)
+            is_gone = bool(namespace and total and self._look_again(namespace))
         except (ClientError, ClusterError) as error:
             raise self._stopped_by(error) from error
         except (KeyboardInterrupt, SystemExit) as interruption:
             add_response(interruption, {"error": self._interrupted().document()})
             raise
         report = self.report()
+        if is_gone:
+            text = f"namespace {self._request.namespace} was restored, and is being deleted again"
+            hint = "stop the program that deletes it, then run the command again"
+            raise PartlyDone(text, hint=hint, data={**report})
         if report["conflicts"]:
             text = f"{counted(report['conflicts'], 'key')} changed after the plan was made"
             hint = f"{self._request.command()}  # plans to overwrite those changes"
@@ -240,7 +323,25 @@ class KeyRestore:
             text += "; each write needs room for a guard against concurrent changes"
             hint = f"raise its --max-request-bytes, then {self.completion()}"
             raise PartlyDone(text, hint=hint, data={**report})
+        if report["refused"]:
+            text = f"{counted(report['refused'], 'object')} could not be restored"
+            hint = f"follow the advice for each, then {self._request.command()}"
+            raise PartlyDone(text, hint=hint, data={**report})
         return report
+
+    def _look_again(self, namespace: NamespaceReview) -> bool:
+        """Warn of the objects that Kubernetes deletes at once. True = the Namespace is one."""
+        _wait(LOOK_AGAIN_S)
+        try:
+            gone = namespace.deleted_again(self._plan.writes)
+        except ClientError as error:
+            self._warnings.append(f"the restored objects could not be read again: {error}")
+            return False
+        if gone:
+            names = ", ".join(_name(listed("deleted", key)) for key in gone[:NAMED_MAX])
+            count = counted(len(gone), "restored object")
+            self._warnings.append(f"Kubernetes has deleted {count} again, such as {names}")
+        return self._request.range[0] in gone
 
     def completion(self) -> str:
         """The command that sends the rest of this plan, and keeps the changes since."""
@@ -303,6 +404,9 @@ class KeyRestore:
             "unknown": unknown,
             "remaining": plan.to_write.counts.total() - own.counts.total() - unknown,
             "keys": [*own.listed, *plan.left_out.listed],
+            "namespace": self._request.namespace or None,
+            "kinds": self._kinds,
+            "notes": self._notes,
             "transactions": transactions,
             "revision": writer.after if writer else self._planned_at,
             "undo": self._undo(writer) if writer else None,
@@ -313,13 +417,16 @@ class KeyRestore:
         return cast("RestoredKeys", report)
 
     def _advice(self) -> str:
-        first = "" if self._request.prefix else "For all keys that begin with KEY, add --prefix. "
+        is_one_key = not (self._request.prefix or self._request.namespace)
+        first = "For all keys that begin with KEY, add --prefix. " * is_one_key
         return first + self._request.source_advice()
 
     def _undo(self, writer: Writer) -> str | None:
         """With `--until`, the command keeps all writes after the restore."""
         if not (writer.transactions or writer.unknown):
             return None
+        if self._namespace and not self._namespace.exists:  # Kubernetes must run the finalizers
+            return joined(("kubectl", "delete", "namespace", self._request.namespace))
         creates = any(write.outcome == "created" for write in writer.unknown)
         return self._request.command(
             snapshot="",
@@ -331,7 +438,20 @@ class KeyRestore:
     def _late_warnings(self, writer: Writer) -> Iterator[str]:
         if self._transactions == 1 < writer.transactions:
             yield "the restore was not atomic, because the server refused a request of its size"
+        if self._namespace and not self._namespace.exists:
+            return
         if writer.unknown:
             yield "the undo also takes back later changes to these keys; read its plan first"
         elif writer.after - writer.before > writer.transactions:
             yield OTHERS_WROTE
+
+
+def _wait(seconds: float) -> None:
+    """Wait for Kubernetes' controllers. A worker notices an interruption when it reports."""
+    for step in range(steps := round(seconds / WAIT_STEP_S)):
+        progress.report("waiting for Kubernetes", step, steps)
+        time.sleep(WAIT_STEP_S)
+
+
+def _name(key: ListedKey) -> str:
+    return key_of(key).decode(errors="backslashreplace")

@@ -10,22 +10,31 @@ from heapq import merge
 from itertools import groupby
 from operator import itemgetter
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final, NamedTuple, TypeVar
 
 from google.protobuf.message import DecodeError
 
 from conclave import progress
-from conclave.cluster.model.errors import BadRequest, Conflict
+from conclave.cluster.model.errors import BadRequest, ClusterError, Conflict
 from conclave.cluster.operations.backups.read import Copy, check_checksum, open_snapshot, reading
 from conclave.cluster.operations.keys.request import Request
 from conclave.cluster.operations.keys.spool import RECORD_BYTES, Spool
-from conclave.node.client.etcd_client import PAGE_BYTES_MAX, CallFailed, ClientError, EtcdClient
+from conclave.node.client.connection import Connection
+from conclave.node.client.etcd_client import (
+    PAGE_BYTES_MAX,
+    CallFailed,
+    ClientError,
+    EtcdClient,
+    Unreachable,
+)
 from conclave.node.client.position import COMPACTED
-from conclave.node.client.ranges import is_transient, paged
+from conclave.node.client.ranges import is_transient, paged, pages
 from conclave.node.machine.interval import contains, interval, prefix_range
 from conclave.node.machine.versions import SnapshotUnusable, compact_revision
 from conclave.node.proto import kv_pb2, rpc
 from conclave.node.storage.snapshot_file import SnapshotFile
+from conclave.transport.errors import ConnectionLost
+from conclave.transport.grpc import CallEnded, MessageReceived, Status
 
 ATTEMPTS: Final = 6
 """Calls are repeated for this many times their timeout."""
@@ -35,9 +44,18 @@ RUN_BYTES: Final = 64 << 20
 """Memory for sorting the versions of a snapshot."""
 PLACE_BYTES: Final = 17
 """The revision under which a snapshot has a version. That of a deletion has one more byte."""
-Version = tuple[bytes, bytes]
+PROGRESS_S: Final = 0.2
+"""Time between two requests for the progress of a watch. A server that is behind ignores them."""
+Entry = tuple[bytes, bytes]
 """A key, and its encoded KeyValue; b"" = it was deleted."""
 T = TypeVar("T")
+
+
+class Version(NamedTuple):
+    """The state of one key from a revision on; None = it does not exist."""
+
+    revision: int
+    state: kv_pb2.KeyValue | None
 
 
 class Compacted(Conflict):
@@ -68,7 +86,25 @@ class History:
         Raises:
             Compacted: the history lacks it.
         """
-        key, range_end = self._key, self._range_end
+        return self.between(self._key, self._range_end, revision)
+
+    def get(self, key: bytes, revision: int = 0) -> kv_pb2.KeyValue | None:
+        """Any key, by default as it is now. Raises like `keys`."""
+        return next(self.between(key, b"", revision), None)
+
+    def first_key(self, key: bytes, range_end: bytes, revision: int) -> bytes | None:
+        """The first key of any range. Raises like `keys`."""
+        request = rpc.RangeRequest(key=key, range_end=range_end, revision=revision)
+        request.limit, request.keys_only = 1, True
+        return next((each.key for each in self._read(request).kvs), None)
+
+    def names(self, key: bytes, range_end: bytes) -> Iterator[bytes]:
+        """Yield the present keys of any range."""
+        request = rpc.RangeRequest(key=key, range_end=range_end, keys_only=True)
+        return (each.key for page in pages(self._read, request) for each in page.kvs)
+
+    def between(self, key: bytes, range_end: bytes, revision: int = 0) -> Iterator[kv_pb2.KeyValue]:
+        """As `keys`, for any range."""
         if range_end:
             # For each page, a server counts the rest of the range. A stream avoids that, but etcd
             # has it only since 3.7. The pages continue after any error, or report it.
@@ -78,12 +114,48 @@ class History:
                     yield from part.kvs
                     key = part.kvs[-1].key + b"\0" if part.kvs else key
                 return
-        try:
-            yield from paged(self._read, key, range_end, revision)
-        except CallFailed as error:
-            if COMPACTED in error.text:
-                raise Compacted(revision) from error
-            raise
+        yield from paged(self._read, key, range_end, revision)
+
+    def versions(self, key: bytes, newest: int) -> list[Version]:
+        """The states of a key from the last compaction up to a revision, the oldest first."""
+        first = 1
+        for _ in range(ATTEMPTS):  # each further attempt follows a compaction
+            try:
+                changes = self.patiently(partial(self._changes, key, first, newest))
+                return [Version(first, self.get(key, first)), *changes]
+            except Compacted as error:
+                first = max(error.revision, first + 1)
+                if first > newest:
+                    break
+        raise Conflict("the history was compacted while it was read", hint="run the command again")
+
+    def _changes(self, key: bytes, after: int, last: int) -> list[Version]:
+        """Only a watch shows a key that no longer exists. Its progress tells that it has ended."""
+        found: list[Version] = []
+        if after >= last:
+            return found
+        end_s = time.monotonic() + ATTEMPTS * self.client.timeout_s
+        with closing(self.client.new_connection()) as connection:
+            watch = connection.open_watch(rpc.WatchCreateRequest(key=key, start_revision=after))
+            while time.monotonic() < end_s:
+                progress.report("reading the history", len(found))
+                for response in _responses(connection, watch):
+                    if response.compact_revision:
+                        raise Compacted(response.compact_revision)
+                    if response.canceled:
+                        raise CallFailed(Status.CANCELLED, response.cancel_reason)
+                    found += (
+                        Version(each.kv.mod_revision, None if each.type else each.kv)
+                        for each in response.events
+                        if after < each.kv.mod_revision <= last
+                    )
+                    is_progress = not (response.events or response.created)
+                    # Before 3.5.13, etcd may report progress although events are still to come.
+                    if is_progress and response.header.revision >= last:
+                        state = found[-1].state if found else self.get(key, after)
+                        if state == self.get(key, last):
+                            return found
+        raise ClusterError("timed out reading the history", hint="add --at TIME or --rev N")
 
     def is_compacted(self, revision: int) -> bool:
         """Whether a revision is no longer in the history."""
@@ -102,7 +174,12 @@ class History:
         return False
 
     def _read(self, request: rpc.RangeRequest) -> rpc.RangeResponse:
-        return self.patiently(lambda: self.client.page(request))
+        try:
+            return self.patiently(lambda: self.client.page(request))
+        except CallFailed as error:
+            if COMPACTED in error.text:
+                raise Compacted(request.revision) from error
+            raise
 
     def _granted_ttl(self, lease: int) -> int:
         answer = self.patiently(lambda: self.client.lease_time_to_live(lease))
@@ -118,6 +195,22 @@ class History:
                 if not is_transient(error) or time.monotonic() > end_s:
                     raise
             time.sleep(PAUSE_S)
+
+
+def _responses(connection: Connection, watch: int) -> Iterator[rpc.WatchResponse]:
+    """Yield what arrives next. If nothing does, ask for the progress."""
+    try:
+        arrived = connection.exchange(time.monotonic() + PROGRESS_S)
+    except CallFailed:
+        connection.request_progress(watch)
+        return
+    except ConnectionLost as error:
+        raise Unreachable("the connection of the watch was lost") from error
+    for each in arrived:
+        if isinstance(each, MessageReceived):
+            yield rpc.WatchResponse.FromString(each.message)
+        elif isinstance(each, CallEnded):
+            raise CallFailed(each.status, each.text)
 
 
 class Snapshot:
@@ -147,21 +240,36 @@ class Snapshot:
 
     def keys(self, revision: int) -> Iterator[kv_pb2.KeyValue]:
         """Yield the keys at a revision."""
-        return self._keys(revision, self._request.range)
+        return self.between(*self._request.range, revision)
 
     def has_prefix(self, revision: int) -> bool:
         """Whether the request's key begins any key at a revision."""
-        return next(self._keys(revision, prefix_range(self._request.key)), None) is not None
+        return next(self.between(*prefix_range(self._request.key), revision), None) is not None
 
-    def _keys(self, revision: int, bounds: tuple[bytes, bytes]) -> Iterator[kv_pb2.KeyValue]:
-        """The file is in the order of revisions, so this sorts runs of its versions and merges
-        them."""
+    def versions(self, key: bytes) -> list[Version]:
+        """The states of a key from the last compaction on, the oldest first."""
+        found = {self.oldest: Version(self.oldest, None)}
+        with self._decoding():
+            for place, stored in self._file.database.items(b"key"):
+                if key in stored and (state := kv_pb2.KeyValue.FromString(stored)).key == key:
+                    first = max(_main_of(place), self.oldest)
+                    found[first] = Version(first, None if len(place) > PLACE_BYTES else state)
+        return list(found.values())
+
+    def between(
+        self, key: bytes, range_end: bytes, revision: int, only: Callable[[bytes], bool] = bool
+    ) -> Iterator[kv_pb2.KeyValue]:
+        """As `keys`, for those of any range that `only` accepts.
+
+        The file is in the order of revisions, so this sorts runs of its versions and merges them.
+        """
+        entries = self._entries(revision, (key, range_end))
         with ExitStack() as files:
-            runs: list[Spool[Version]] = []
+            runs: list[Spool[Entry]] = []
             newest: dict[bytes, bytes] = {}
             size = 0
-            for key, stored in self._versions(revision, bounds):
-                newest[key] = stored
+            for name, stored in (each for each in entries if only(each[0])):
+                newest[name] = stored
                 size += len(stored) + 2 * RECORD_BYTES
                 if size >= RUN_BYTES:
                     runs.append(
@@ -176,7 +284,7 @@ class Snapshot:
                 if stored := next(of_key)[1]:
                     yield kv_pb2.KeyValue.FromString(stored)
 
-    def _versions(self, revision: int, bounds: tuple[bytes, bytes]) -> Iterator[Version]:
+    def _entries(self, revision: int, bounds: tuple[bytes, bytes]) -> Iterator[Entry]:
         low, high = interval(*bounds)
         database, decode = self._file.database, kv_pb2.KeyValue.FromString
         report = partial(progress.report, "reading the snapshot", total=database.used_bytes)

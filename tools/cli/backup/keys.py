@@ -19,10 +19,10 @@ from conclave.cluster.model.restored_keys import ListedKey, RestoredKeys
 from conclave.cluster.operations import jobs
 from conclave.cluster.operations.entry import Operations
 from conclave.cluster.operations.params import RestoreKeys, key_params
-from conclave.tools.cli.backup.source import absolute, state_params
+from conclave.tools.cli.backup.source import check_time, snapshot_param, state_params
 from conclave.tools.cli.deletion import confirm
 from conclave.tools.cli.framework.chosen_cluster import connect, status_after_election
-from conclave.tools.cli.framework.exit import Exit, Failure
+from conclave.tools.cli.framework.exit import Exit, Failure, UsageMistake
 from conclave.tools.cli.framework.session import QUIET, STEPS, Session, write_error
 from conclave.tools.cli.options.user_options import read_login
 from conclave.tools.terminal.progress_bar import WorkBar
@@ -173,26 +173,19 @@ def _listed_in(path: str) -> Iterator[ListedKey]:
 
 def _params(options: Mapping[str, Any]) -> RestoreKeys:
     files = {"cacert": options["cacert"], "cert": options["cert"], "cert_key": options["key_file"]}
-    same = ("prefix", "until", "delete_extras", "skip_hash_check", "dry_run")
+    same: tuple[str, ...] = ("prefix", "until", "delete_extras", "skip_hash_check", "dry_run")
+    same += ("namespace", "kinds", "etcd_prefix")
+    if options["key"] is None and options["namespace"] is None:
+        raise UsageMistake("give a KEY, or --namespace")
     given: dict[str, Any] = {
-        **key_params(options["key"]),
+        **key_params(options["key"] or ""),
         **{name: options[name] for name in same},
         **{name: os.path.abspath(path) for name, path in files.items() if path},
     }
     given |= state_params(options)
-    if options["endpoints"] and given["at"] and not (options["rev"] or options["snapshot"]):
-        raise Failure(
-            "--at does not work with --endpoints",
-            code=Exit.USAGE,
-            cause="etcd does not record the times of revisions; only a supervisor does",
-            hint="use --rev N or --from SNAPSHOT; for the next time: conclave connect NAME",
-        )
+    check_time(options)
     return RestoreKeys(
-        snapshot=_path(options["snapshot"]),
+        snapshot=snapshot_param(options),
         request_timeout_ms=round(options["timeout"]),
         **given,
     )
-
-
-def _path(snapshot: str | None) -> str | None:
-    return "/dev/stdin" if snapshot == "-" else snapshot and absolute(snapshot)

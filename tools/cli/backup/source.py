@@ -47,6 +47,23 @@ def state_params(options: Mapping[str, Any]) -> dict[str, Any]:
     return {"at": at, "revision": options["rev"], "identity": options["identity"]}
 
 
+def snapshot_param(options: Mapping[str, Any]) -> str | None:
+    """The parameter for the `--from` of a command on keys."""
+    snapshot: str | None = options["snapshot"]
+    return "/dev/stdin" if snapshot == "-" else snapshot and absolute(snapshot)
+
+
+def check_time(options: Mapping[str, Any]) -> None:
+    """Raise `Failure` if a command on keys cannot look up its `--at`."""
+    if options["endpoints"] and options["at"] and not (options["rev"] or options["snapshot"]):
+        raise Failure(
+            "--at does not work with --endpoints",
+            code=Exit.USAGE,
+            cause="etcd does not record the times of revisions; only a supervisor does",
+            hint="use --rev N or --from SNAPSHOT; for the next time: conclave connect NAME",
+        )
+
+
 def absolute(source: str) -> str:
     """A source as a job takes it."""
     return source if means_latest(source) or is_s3(source) else os.path.abspath(source)

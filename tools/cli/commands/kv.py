@@ -78,11 +78,32 @@ output_options = option_group(
 )
 
 
+source_options = option_group(
+    click.option(
+        "--at",
+        metavar="TIME",
+        help="As they were at this time: 10m for ten minutes ago, 14:05, or a date and time in ISO "
+        "8601. The default zone is the local one. With --endpoints, it needs --from.",
+    ),
+    click.option(
+        "--from",
+        "snapshot",
+        type=SnapshotPath(allow_dash=True),
+        metavar="SNAPSHOT",
+        help="As they are in this file, in a directory or an S3 URL with scheduled backups, or in "
+        "the cluster's own: `latest`. With --rev or --at, as they were there.",
+    ),
+    identity_option,
+    click.option("--skip-hash-check", is_flag=True, help="Accept a SNAPSHOT without a checksum."),
+)
+
+
 @kv_command.command("get", cls=Command, short_help="Read keys.")
 @key_options
 @click.option(
     "--rev", type=click.IntRange(0), default=0, help="Read at this revision.  [default: latest]"
 )
+@source_options
 @click.option(
     "--limit", type=click.IntRange(0), default=0, help="Maximum number of results; 0 = no limit."
 )
@@ -119,7 +140,11 @@ output_options = option_group(
 @connection_options
 @pass_session
 def get_command(session: Session, /, **options: Any) -> None:
-    """Print keys and values on separate lines. The exit code is 0 even if no key is found."""
+    """Print keys and values on separate lines. The exit code is 0 even if no key is found.
+
+    On a terminal, a Kubernetes object appears as its kind, name, age and last writer. A pipe,
+    --print-value-only and -w get the value itself. --from needs no running cluster.
+    """
     get(session, options)
 
 
@@ -174,24 +199,29 @@ def del_command(session: Session, /, **options: Any) -> None:
 
 
 @kv_command.command("restore", cls=Command, short_help="Write keys again as they were.")
-@click.argument("key")
+@click.argument("key", required=False)
 @click.option("--prefix", is_flag=True, help="Match all keys with the prefix KEY.")
+@click.option(
+    "-n",
+    "--namespace",
+    metavar="NAME",
+    help="Restore this Kubernetes namespace with its objects, by default as they were before its "
+    "deletion began. KEY is then the name of an object.",
+)
+@click.option(
+    "--kind",
+    "kinds",
+    multiple=True,
+    metavar="KIND",
+    help="With --namespace, only this kind, such as Secret or widgets.example.com. Repeatable.",
+)
+@click.option(
+    "--etcd-prefix",
+    metavar="PREFIX",
+    help="With --namespace, the API server's flag of this name.  [default: /registry]",
+)
 @click.option("--rev", type=REVISION, metavar="N", help="As they were at this revision.")
-@click.option(
-    "--at",
-    metavar="TIME",
-    help="As they were at this time: 10m for ten minutes ago, 14:05, or a date and time in ISO "
-    "8601. The default zone is the local one. With --endpoints, it needs --from.",
-)
-@click.option(
-    "--from",
-    "snapshot",
-    type=SnapshotPath(allow_dash=True),
-    metavar="SNAPSHOT",
-    help="As they are in this file, in a directory or an S3 URL with scheduled backups, or in the "
-    "cluster's own: `latest`. With --rev or --at, as they were there.",
-)
-@identity_option
+@source_options
 @click.option(
     "--until",
     type=REVISION,
@@ -200,7 +230,6 @@ def del_command(session: Session, /, **options: Any) -> None:
     "deleted again since then counts as unchanged.",
 )
 @click.option("--delete-extras", is_flag=True, help="Delete the keys that were created since.")
-@click.option("--skip-hash-check", is_flag=True, help="Accept a SNAPSHOT without a checksum.")
 @click.option("--dry-run", is_flag=True, help="Only print the plan. With -v, it lists all keys.")
 @click.option("--yes", is_flag=True, help="Do not prompt for confirmation.")
 @connection_options
@@ -213,6 +242,9 @@ def restore_command(session: Session, /, **options: Any) -> None:
     expired are left out. A plan above one transaction's limit is not atomic, and can be repeated.
 
     If the revision is compacted, the keys come from the scheduled backups.
+
+    A Kubernetes object that is being deleted is refused, and so is a Service whose port or IP is
+    taken. The exit code is then 5, or 7 if nothing else is left to write.
     """
     from conclave.tools.cli.backup.keys import restore_keys  # so that `--help` stays fast
 

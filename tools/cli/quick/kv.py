@@ -8,6 +8,7 @@ take.
 from __future__ import annotations
 
 import sys
+import time
 from collections.abc import Callable, Iterable, Mapping
 from math import inf
 from typing import Any
@@ -34,20 +35,37 @@ def get(session: Session, options: Mapping[str, Any]) -> Exit:
     form = form_of(session, options)
     if options["print_value_only"] and form not in ("", "simple"):
         raise UsageMistake("--print-value-only is only for --write-out=simple")
-    answer = send_range(session, options, range_request(options))
+    request, source = range_request(options), dict[str, Any]()
+    if options["at"] is None and options["snapshot"] is None:
+        answer = send_range(session, options, request)
+    else:
+        from conclave.tools.cli.backup.past import read_past
+
+        answer, source = read_past(session, options, request)
     # With --keys-only, etcdctl also prints an empty line for each value.
     keys, values = not options["print_value_only"], bool(form) or not options["keys_only"]
     if form not in ("", "simple"):
         write_bytes(kv_output.answer_bytes(answer, form, options["in_hex"]))
     elif session.json:
         pairs = [kv_view.key_value_record(pair, values) for pair in answer.kvs]
-        facts = {"kvs": pairs, "count": answer.count, "more": answer.more}
+        facts = {"kvs": pairs, "count": answer.count, "more": answer.more, **source}
         session.line(encode(kv_view.kv_document("get", answer.header, facts)))
     elif options["count_only"]:
         session.line(str(answer.count))
+    elif keys and values and not (form or options["in_hex"]) and sys.stdout.isatty():
+        write(chunk for pair in answer.kvs for chunk in (pair.key, described(pair.value)))
     else:
         write(kv_view.pair_chunks(answer.kvs, keys=keys, values=values), options["in_hex"])
     return Exit.DONE
+
+
+def described(value: bytes) -> bytes:
+    """A value for a person: the description of a Kubernetes object, or else the value itself."""
+    if not value.startswith((b"k8s", b"{")):  # other values need not wait for the import
+        return value
+    from conclave.tools.terminal.view.object_view import object_line
+
+    return line.encode() if (line := object_line(value, time.time())) else value
 
 
 def put(session: Session, options: Mapping[str, Any]) -> Exit:

@@ -71,7 +71,7 @@ KV: Options = {
 GET: Options = {
     **KV,
     **flags("--prefix", "--from-key", "--stream", "--keys-only", "--count-only"),
-    **flags("--print-value-only"),
+    **flags("--print-value-only", "--skip-hash-check"),
     **counts("--rev", "--limit", "--min-create-rev", "--max-create-rev"),
     **counts("--min-mod-rev", "--max-mod-rev"),
     "--order": ("order", one_of("ASCEND", "DESCEND"), None),
@@ -105,7 +105,7 @@ FORMS: Mapping[tuple[str, ...], Form] = {
     ("status",): Form(STATUS, unset=["watch", *EXTERNAL]),
     ("health",): Form(HEALTH, unset=EXTERNAL),
     ("leader",): Form({}, unset=EXTERNAL),
-    ("kv", "get"): Form(GET, ["key", "range_end"], CREDENTIALS),
+    ("kv", "get"): Form(GET, ["key", "range_end"], [*CREDENTIALS, "at", "snapshot", "identity"]),
     ("kv", "put"): Form(PUT, ["key", "value"], CREDENTIALS),
 }
 """The first word names a module of this package, and the last one its function."""

@@ -1,0 +1,238 @@
+"""Finds the last revision before the deletion of a namespace began.
+
+Kubernetes first gives the Namespace a deletionTimestamp, then deletes its objects, and then the
+Namespace itself. So the search reads the versions of that one key, the newest first: from the
+cluster's history, and then from one backup after the other.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from datetime import UTC, datetime
+from itertools import pairwise
+from math import inf
+from pathlib import Path
+from tempfile import gettempdir
+from typing import Final, NamedTuple
+
+from conclave import progress
+from conclave.cluster.kubernetes.layout import NAMESPACES
+from conclave.cluster.kubernetes.stored import is_encrypted, read_stored
+from conclave.cluster.model.backup import LATEST
+from conclave.cluster.model.errors import BadRequest, ClusterError, Conflict
+from conclave.cluster.operations.backups import catalogue
+from conclave.cluster.operations.backups.label import Backup
+from conclave.cluster.operations.backups.shelf import Shelf
+from conclave.cluster.operations.backups.state import Wanted, fetching, shelf_of
+from conclave.cluster.operations.destination.encryption import Identity
+from conclave.cluster.operations.keys.request import Request
+from conclave.cluster.operations.keys.sources import History, Snapshot, Version
+from conclave.node.errors import ConfigError
+from conclave.node.proto import kv_pb2, rpc
+
+SHORT_LIFE_S: Final = 86_400
+"""A younger namespace may only have replaced the one that the user misses."""
+
+
+class Period(NamedTuple):
+    """The revisions in which the key has one state. `first <= last`."""
+
+    first: int
+    last: int
+    state: kv_pb2.KeyValue | None
+
+
+class Deletion(NamedTuple):
+    """The result of the search."""
+
+    revision: int
+    """The last one at which the namespace is known to be intact."""
+    notes: list[str]
+    warnings: list[str]
+
+
+class Backups(NamedTuple):
+    """Scheduled backups. The fields are as for `build`."""
+
+    wanted: Wanted
+    cluster: str
+    data: Path | None
+    present: bool = False
+
+
+def in_cluster(history: History, request: Request, backups: Backups | None) -> Deletion:
+    """The last deletion in a cluster's history, or else in its backups.
+
+    Raises:
+        ClusterError: they have none.
+    """
+    key, name, newest = _key_of(request), request.namespace, history.newest()
+    own = list(_periods(history.versions(key, newest), newest))
+    search = _Search(request, own, backups)
+    found, now = search.last_deletion(), own[0].state
+    if found is None and now is not None:
+        raise BadRequest(
+            f"namespace {name} exists, and no deletion of it is known",
+            hint="for the objects of an earlier state, add --at 10m, --rev N or --from SNAPSHOT",
+        )
+    if found is None:
+        where = "the history and the backups" if backups else "the history"
+        raise BadRequest(
+            f"namespace {name} is not in {where} since revision {search.oldest}",
+            hint="check the name and --etcd-prefix, or add --from SNAPSHOT",
+            data={} if backups else {"cause": "there are no scheduled backups for older revisions"},
+        )
+    if now is not None and _uid(now) == _uid(found[0].state):
+        raise Conflict(
+            f"namespace {name} has been restored already",
+            hint=f"{request.command(revision=found[0].last)}  # also takes back the changes since",
+        )
+    return search.result(*found)
+
+
+def in_backups(request: Request, backups: Backups) -> Deletion | None:
+    """The last deletion in backups that the user has named; None = they have none."""
+    search = _Search(request, [], backups)
+    return search.result(*found) if (found := search.last_deletion()) else None
+
+
+def in_snapshot(request: Request, snapshot: Snapshot) -> Deletion | None:
+    """None = the namespace is intact at the end of the snapshot, or is not in its history."""
+    periods = list(_periods(snapshot.versions(_key_of(request)), snapshot.newest))
+    if (state := periods[0].state) and (is_encrypted(state.value) or _is_intact(state)):
+        return None
+    search = _Search(request, periods, None)
+    return search.result(*found) if (found := search.last_deletion()) else None
+
+
+class _Search:
+    """Reads the periods only as far back as it needs them."""
+
+    def __init__(self, request: Request, newest: list[Period], backups: Backups | None) -> None:
+        self._request, self._key = request, _key_of(request)
+        self._earliest = newest[-1] if newest else None
+        """The last period that was read."""
+        self._pairs = pairwise(self._all(newest, backups))
+        self._warnings: list[str] = []
+
+    @property
+    def oldest(self) -> int:
+        return self._earliest.first if self._earliest else 0
+
+    def last_deletion(self, created: int = 0) -> tuple[Period, Period] | None:
+        """The next period of an intact namespace that has ended, and the period after it.
+
+        With `created`, the search ends one period before the namespace of that revision.
+        """
+        for after, period in self._pairs:
+            if period.state and is_encrypted(period.state.value):
+                raise BadRequest(
+                    f"namespace {self._request.namespace} is encrypted, so the beginning of its "
+                    "deletion is unknown",
+                    hint="add --at TIME or --rev N, from before the deletion began",
+                )
+            is_same = _is_intact(after.state) and _uid(after.state) == _uid(period.state)
+            if _is_intact(period.state) and not is_same:
+                return period, after
+            if after.last < created - 1 and not (after.state or period.state):
+                break
+        return None
+
+    def result(self, period: Period, after: Period) -> Deletion:
+        name, revision = self._request.namespace, period.last
+        assert period.state is not None
+        intact = read_stored(period.state.value)
+        ending = read_stored(after.state.value) if after.state else None
+        began_s = ending.deleted_s if ending else None
+        time = f", at {datetime.fromtimestamp(began_s, UTC):%Y-%m-%dT%H:%M:%SZ}" if began_s else ""
+        notes = [f"The deletion of namespace {name} began after revision {revision}{time}."]
+        if after.first > revision + 1:
+            self._warnings.append(
+                f"the revisions {revision + 1} to {after.first - 1} are neither in the history nor "
+                "in the backups, so the last changes before the deletion may be missing"
+            )
+        ended_s = began_s or datetime.now(UTC).timestamp()
+        if intact and ended_s - (intact.created_s or 0) < SHORT_LIFE_S:
+            with suppress(ClusterError):  # such as backups whose key the user has not given
+                if earlier := self.last_deletion(period.state.create_revision):
+                    self._warnings.append(
+                        f"namespace {name} was also deleted before; for the state before that "
+                        f"deletion: {self._request.command(revision=earlier[0].last)}"
+                    )
+        return Deletion(revision, notes, self._warnings)
+
+    def _all(self, newest: list[Period], backups: Backups | None) -> Iterator[Period]:
+        yield from newest
+        if backups is None or self.oldest == 1:
+            return
+        shelf, found = shelf_of(backups.wanted, *backups[1:3], present=backups.present)
+        unusable = (catalogue.DAMAGED, catalogue.OTHER_HOME)
+        paths = {each["path"] for each in found["snapshots"] if each["kept"] not in unusable}
+        usable = [each for each in shelf.backups if each.path in paths]
+        identity = Identity(backups.wanted.identity)
+        for number, backup in enumerate(reversed(usable)):
+            progress.report("searching the backups", number, len(usable))
+            if backup.label.history != usable[-1].label.history:
+                continue  # its revisions mean something else
+            try:
+                with fetching(found["directory"], Path(gettempdir())):
+                    periods = self._of_backup(shelf, backup, identity)
+            except ConfigError as error:
+                self._warnings.append(f"a backup was skipped: {error}")
+                continue
+            for period in periods:
+                self._earliest = period
+                yield period
+
+    def _of_backup(self, shelf: Shelf, backup: Backup, identity: Identity) -> list[Period]:
+        """The periods before `oldest`, in a snapshot and its changes."""
+        known, label = self._earliest, backup.label
+        end, reach = known.first if known else inf, shelf.reach(backup, intact=True)
+        if max(label.compacted, 1) >= end:
+            return []
+        changes: list[Version] = []
+        for file in shelf.after(backup, intact=True):
+            for batch in shelf.batches(file, identity) if file.after < end else ():
+                changes += _changes_in(batch.events, self._key, label.revision, end)
+        if known and label.revision < end <= reach and not changes:
+            return [Period(label.revision, known.first - 1, known.state)]  # saves the unpacking
+        snapshot = Snapshot(self._request, shelf.snapshot(backup, identity, Path(gettempdir())))
+        return list(_periods([*snapshot.versions(self._key), *changes], int(min(reach, end - 1))))
+
+
+def own_backups(request: Request, cluster: str, data: Path) -> Backups | None:
+    """Those that continue a cluster's history; None = it has no scheduled backups."""
+    if not catalogue.directory_of(cluster, data):
+        return None
+    return Backups(Wanted(LATEST, identity=request.identity or None), cluster, data, present=True)
+
+
+def _changes_in(events: bytes, key: bytes, after: int, last: float) -> Iterable[Version]:
+    found = rpc.WatchResponse.FromString(events).events if key in events else ()
+    return [
+        Version(each.kv.mod_revision, None if each.type else each.kv)
+        for each in found
+        if each.kv.key == key and after < each.kv.mod_revision <= last
+    ]
+
+
+def _periods(versions: list[Version], last: int) -> Iterator[Period]:
+    """The periods up to a revision, the newest first."""
+    for first, state in reversed(versions[: bisect_right(versions, last, key=lambda e: e[0])]):
+        yield Period(first, last, state)
+        last = first - 1
+
+
+def _key_of(request: Request) -> bytes:
+    return request.layout.key(NAMESPACES, request.namespace)
+
+
+def _is_intact(state: kv_pb2.KeyValue | None) -> bool:
+    stored = read_stored(state.value) if state else None
+    return stored is not None and stored.deleted_s is None
+
+
+def _uid(state: kv_pb2.KeyValue | None) -> str | None:
+    return stored.uid if state and (stored := read_stored(state.value)) else None

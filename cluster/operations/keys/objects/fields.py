@@ -1,0 +1,28 @@
+"""Names the fields that a write changes in an object. It shows no value, because any may be secret:
+annotations repeat a Secret's data, and containers have passwords in their variables."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from conclave.cluster.kubernetes.document import document_of
+from conclave.cluster.kubernetes.paths import differing, path_text
+from conclave.cluster.kubernetes.stored import is_encrypted, read_stored
+
+FIELDS_MAX: Final = 20
+PATH_LENGTH_MAX: Final = 200
+BOOKKEEPING: Final = (("metadata", "managedFields"), ("metadata", "generation"))
+
+
+def is_object(value: bytes) -> bool:
+    return is_encrypted(value) or read_stored(value) is not None
+
+
+def changed_fields(present: bytes, wanted: bytes) -> list[str]:
+    """The first paths that differ; [] = a value is encrypted, or too large."""
+    old, new = document_of(present), document_of(wanted)
+    paths = list(differing(old, new)) if old and new else []
+    paths = [each for each in paths if each[:2] not in BOOKKEEPING] or [e[:2] for e in paths]
+    texts = list(dict.fromkeys(path_text(each)[:PATH_LENGTH_MAX] for each in paths))
+    texts = [text.encode(errors="backslashreplace").decode() for text in texts]
+    return texts if len(texts) <= FIELDS_MAX else [*texts[:FIELDS_MAX], "…"]
