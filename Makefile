@@ -244,6 +244,10 @@ bench-explore: compile
 bench-recording: compile
 	$(MODULE) tests.bench.recording $(ETCD:%=--etcd %)
 
+## bench-namespace: Measure the plan for a namespace among 100,000 objects [ETCD]
+bench-namespace: compile
+	$(MODULE) tests.bench.namespace_restore $(ETCD:%=--etcd %)
+
 ## host-loss: Lose a host 20 times, and restore it from S3 [RUNS ETCD KUBE_BIN]
 host-loss: compile
 	$(MODULE) tests.bench.host_loss $(RUNS:%=--rounds %) $(ETCD:%=--etcd %)

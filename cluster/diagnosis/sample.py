@@ -150,8 +150,17 @@ class Caller(Struct, frozen=True, kw_only=True):
     """Their estimated fraction of the node's work for clients."""
 
 
+class Origin(Struct, frozen=True, kw_only=True):
+    """The Kubernetes objects below a prefix. A field is "" if it is unknown, or if they differ."""
+
+    kind: str
+    namespace: str
+    manager: str
+    """The field manager of the last write to the object that weighs most."""
+
+
 class Keyspace(Struct, frozen=True, kw_only=True):
-    """The present keys and values, without their history."""
+    """The present keys and values, and an estimate of their history."""
 
     keys: int
     bytes: int
@@ -160,6 +169,10 @@ class Keyspace(Struct, frozen=True, kw_only=True):
     revisions: int | None = None
     """The number of revisions since the last compaction."""
     is_estimate: bool = False
+    history: dict[str, int] = {}
+    """As `prefixes`, for the values that were replaced or deleted since the last compaction."""
+    origins: dict[str, Origin] = {}
+    """For the prefixes in both."""
 
 
 class Measurements(Struct, kw_only=True):

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from itertools import islice
 from typing import Any, Final
 
+from msgspec.structs import asdict
+
 from conclave.cluster.diagnosis.finding import OUTAGE_MS, Finding, command, percent
-from conclave.cluster.diagnosis.sample import Measurements, MemberSample
+from conclave.cluster.diagnosis.sample import Keyspace, Measurements, MemberSample
 from conclave.cluster.diagnosis.signals import Member, Signals
 from conclave.cluster.model.hints import DEFRAG, FREE_SPACE_HINT, LARGER_QUOTA, for_cluster
 from conclave.wording import format_duration, format_size, listed
@@ -23,6 +26,8 @@ STORED_PER_KEY: Final = 250
 """The most space that present keys take. etcd's pages can be half empty, and conclave's nodes store
 small values twice."""
 PREFIXES_MAX: Final = 3
+NOTABLE_HISTORY: Final = 0.1
+"""From this fraction of the used space, the history is named although the keys are larger."""
 
 
 def find(seen: Signals, earlier: Sequence[Finding]) -> Iterator[Finding]:
@@ -90,8 +95,13 @@ def _contents(
     evidence.update(keys_count=keyspace.keys, keys_bytes=keyspace.bytes, history_bytes=history)
     holders = "1 key holds" if keyspace.keys == 1 else f"{keyspace.keys} keys hold"
     keys = f"{holders} {'about ' * keyspace.is_estimate}{format_size(keyspace.bytes)}"
+    origins = {name: asdict(each) for name, each in keyspace.origins.items()}
     details: dict[str, Any] = {"prefixes": keyspace.prefixes}
-    # The history cannot be read. It is the space that the present keys cannot occupy.
+    details |= {
+        name: it for name, it in (("history", keyspace.history), ("origins", origins)) if it
+    }
+    writers = _largest(keyspace, keyspace.history)
+    # The size of the history cannot be read. It is the space that the present keys cannot occupy.
     if history > used / 3:
         if keyspace.revisions is not None and keyspace.revisions <= 1:
             text = f"{keys}. The rest was compacted, but is not returned yet."
@@ -100,11 +110,25 @@ def _contents(
         text = (
             f"{keys}. At least {format_size(history)} are history{count}, which was not compacted."
         )
+        text += f" The reads found history of {writers}." if writers else ""
         return text, {"kind": "history", **details}
-    largest = [f"{format_size(n)} in {name!r}" for name, n in keyspace.prefixes.items()][
-        :PREFIXES_MAX
-    ]
-    return f"{keys}{': ' * bool(largest)}{listed(largest)}.", {"kind": "keys", **details}
+    largest = _largest(keyspace, keyspace.prefixes)
+    text = f"{keys}{': ' * bool(largest)}{largest}."
+    if sum(keyspace.history.values()) > used * NOTABLE_HISTORY:
+        text += f" The reads also found history of {writers}."
+    return text, {"kind": "keys", **details}
+
+
+def _largest(keyspace: Keyspace, sizes: Mapping[str, int]) -> str:
+    """`9M in '/registry/secrets/shop/' (Secret in namespace shop, written by helm)`."""
+    texts = []
+    for name, size in islice(sizes.items(), PREFIXES_MAX):
+        texts.append(f"{format_size(size)} in {name!r}")
+        if origin := keyspace.origins.get(name):
+            where = f" in namespace {origin.namespace}" if origin.namespace else ""
+            who = f", written by {origin.manager}" if origin.manager else ""
+            texts[-1] += f" ({origin.kind or 'objects'}{where}{who})"
+    return listed(texts)
 
 
 def _finding(

@@ -5,6 +5,7 @@ built_in     the groups that the API server itself stores
 objects      names and versions in the API's messages, in JSON and protobuf
 stored       the metadata of an object in etcd: identity, owners, deletion, last writer
 layout       the keys under which the API server stores objects
+kinds        the kind of a stored object, as people and kubectl name it
 field_names  names for the numbers of common fields
 document     a whole object as plain values, within a budget
 paths        the paths of its fields, and those in which two objects differ

@@ -28,7 +28,7 @@ def common_prefix(keys: Weights) -> bytes:
     return cut_prefix(_beginning_of_most(keys))
 
 
-def largest_prefixes(sizes: Weights) -> dict[str, int]:
+def largest_prefixes(sizes: Weights) -> dict[bytes, int]:
     """The most specific prefixes that explain most bytes, the largest first. None contains another.
     A single large key is its own prefix."""
     least = sum(sizes.values()) * LISTED_FRACTION_MIN
@@ -42,7 +42,7 @@ def largest_prefixes(sizes: Weights) -> dict[str, int]:
         if not any(prefix != other and prefix.startswith(other) for other in found)
     ]
     outermost.sort(key=lambda prefix: -found[prefix])
-    return {printable(prefix): round(found[prefix]) for prefix in outermost[:PREFIXES_MAX]}
+    return {prefix: round(found[prefix]) for prefix in outermost[:PREFIXES_MAX]}
 
 
 def _candidates(parent: bytes, sizes: Weights, least: float) -> Iterator[bytes]:

@@ -23,8 +23,8 @@ class Cause(TypedDict):
     evidence: dict[str, float]
     """The evidence in numbers. Each name ends with its unit."""
     details: dict[str, Any]
-    """What is known of `link`, `kind`, `request`, `client`, `prefix`, `prefixes`, `processes`,
-    `exit`, `code` and `candidates`."""
+    """What is known of `link`, `kind`, `request`, `client`, `prefix`, `prefixes`, `history`,
+    `origins`, `processes`, `exit`, `code` and `candidates`."""
     next: str
     """The next step. For `undecided`, it says what would decide."""
 

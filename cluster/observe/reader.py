@@ -9,6 +9,7 @@
     learner_reads   /health                     a quorum, and an etcd without the v2 API
     metrics         /metrics                    nothing, but etcd may serve it only at another port
     range           KV.Range                    a voter, and the permission for the keys
+    changes         Watch.Watch                 the same
     hash            Maintenance.HashKV          a voter, and the role root
     ping            gRPC's health check         nothing
 
@@ -24,6 +25,7 @@ import struct
 import time
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from http import HTTPStatus
 from math import inf
 from typing import Final, TypeVar
@@ -45,15 +47,16 @@ from conclave.cluster.observe.observation import (
 from conclave.cluster.observe.pages import Pages
 from conclave.cluster.observe.prometheus import load_parser
 from conclave.cluster.observe.tls import Tls, grpc_endpoint
-from conclave.node.client.async_connection import AsyncConnection, CallResult, Endpoint
+from conclave.node.client.async_connection import AsyncConnection, CallResult, Endpoint, resolve
 from conclave.node.client.connection import Address
 from conclave.node.client.token import NEEDS_LOGIN, PROOF_S, TOKEN_CHECK
-from conclave.node.proto import rpc
+from conclave.node.proto import kv_pb2, rpc
 from conclave.transport.http1_client import Answer
 
 STATUS: Final = "/etcdserverpb.Maintenance/Status"
 HASH_KV: Final = "/etcdserverpb.Maintenance/HashKV"
 MEMBER_LIST: Final = "/etcdserverpb.Cluster/MemberList"
+WATCH: Final = "/etcdserverpb.Watch/Watch"
 RANGE: Final = "/etcdserverpb.KV/Range"
 PING: Final = "/grpc.health.v1.Health/Check"
 LINEARIZABLE: Final = rpc.MemberListRequest(linearizable=True).SerializeToString()
@@ -225,6 +228,39 @@ class Reader:
         """Read keys. A transaction is no alternative: etcd checks even one that only reads against
         the quota, and may raise an alarm for it."""
         return _decode(rpc.RangeResponse, await self._call(RANGE, request.SerializeToString()))
+
+    async def changes(self, first: int, last: int, bytes_max: int) -> list[kv_pb2.Event]:
+        """The events of all keys in some revisions, or the first ones up to about `bytes_max`. etcd
+        loads all revisions from `first` to its newest one into memory."""
+        assert self._connection is not None
+        connection, events, size = self._connection, list[kv_pb2.Event](), 0
+        ended: asyncio.Future[CallResult | None] = asyncio.get_running_loop().create_future()
+
+        def take(message: bytes, _: int) -> None:
+            nonlocal size
+            if ended.done():
+                return
+            try:
+                response, size = rpc.WatchResponse.FromString(message), size + len(message)
+            except DecodeError:
+                response = rpc.WatchResponse(canceled=True)
+            events.extend(each for each in response.events if each.kv.mod_revision <= last)
+            reached = response.events[-1].kv.mod_revision if response.events else 0
+            if response.canceled or size >= bytes_max or reached >= last + response.fragment:
+                resolve(ended, None)
+
+        call = connection.open_stream(WATCH, take, partial(resolve, ended))
+        if call is not None:
+            create = rpc.WatchCreateRequest(key=b"\0", range_end=b"\0", start_revision=first)
+            create.fragment = True
+            connection.send(call, rpc.WatchRequest(create_request=create).SerializeToString())
+        try:
+            if result := await ended:
+                raise Refused(result.error, result.status or 0)
+        finally:
+            if call is not None and connection.has_stream(call):
+                connection.cancel(call, CallResult(None))
+        return events
 
     async def hash(self, revision: int) -> rpc.HashKVResponse:
         """The checksum of the keys up to a revision; 0 = the present one. The member scans its

@@ -125,7 +125,7 @@ def test_namespace_returns_from_the_backups_with_its_uids(fresh, tmp_path):
 @pytest.mark.parametrize("engine", ENGINES)
 @needs("helm")
 @NEEDS_KOPF
-def test_release_with_an_operator_and_volumes_survives_its_restore(fresh, tmp_path, engine):
+def test_release_with_an_operator_and_volumes_returns(fresh, tmp_path, record_property, engine):
     cluster, kinds = backed_up(fresh, tmp_path, *ENGINES[engine]), f"{KINDS},databases,pv"
     with ControlPlane(cluster, "--fake-nodes=2") as plane:
         kubectl = Kubectl(plane, tmp_path)
@@ -143,9 +143,10 @@ def test_release_with_an_operator_and_volumes_survives_its_restore(fresh, tmp_pa
 
             began_s = time.monotonic()
             ran = conclave(cluster, *RESTORE, "--yes")
-            print(f"{ran.stderr}{ran.stdout}It took {time.monotonic() - began_s:.1f} s.")
+            record_property("restore_s", time.monotonic() - began_s)
+            record_property("output", ran.stderr + ran.stdout)
 
-            assert ran.returncode == Exit.DONE
+            assert ran.returncode == Exit.DONE, ran.stderr
             assert "The content of a volume is not in etcd" in ran.stderr
             assert kubectl.uids(kinds) == objects
             time.sleep(120)  # nothing marks the end of the controllers' work

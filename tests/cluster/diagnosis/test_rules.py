@@ -15,6 +15,7 @@ from conclave.cluster.diagnosis.sample import (
     Keyspace,
     Measurements,
     MemberSample,
+    Origin,
     Process,
     Sample,
 )
@@ -289,6 +290,17 @@ def test_space_names_what_holds_the_bytes(live_mib, kind):
     keyspace = Keyspace(keys=1000, bytes=live_mib * MIB, prefixes={"/logs/": live_mib * MIB})
 
     assert causes(samples(everyone=FULL), keyspace=keyspace)[0]["details"]["kind"] == kind
+
+
+def test_space_names_the_writer_of_the_history():
+    key = "/registry/configmaps/shop/state"
+    origins = {key: Origin(kind="ConfigMap", namespace="shop", manager="sync")}
+    keyspace = Keyspace(keys=9, bytes=MIB, prefixes={}, history={key: 60 * MIB}, origins=origins)
+
+    (cause,) = causes(samples(everyone=FULL), keyspace=keyspace)
+
+    assert f"MiB in '{key}' (ConfigMap in namespace shop, written by sync)." in cause["text"]
+    assert cause["details"]["origins"][key]["manager"] == "sync"
 
 
 @pytest.mark.parametrize("is_external", [False, True])

@@ -8,7 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from conclave.cluster.diagnosis.sample import Keyspace
+from conclave.cluster.diagnosis.sample import Keyspace, Origin
+from conclave.cluster.measurement import keyspace
 from conclave.cluster.measurement.keyspace import survey_keyspace
 from conclave.cluster.observe.login import Login, Session
 from conclave.cluster.observe.reader import Reader
@@ -17,6 +18,7 @@ from tests.support.api_client import ApiClient
 from tests.support.api_member import ApiMember, ServedMember
 from tests.support.auth_client import enable, log_in, make_users
 from tests.support.etcd_process import running_etcd
+from tests.support.stored_objects import built_in, custom
 
 
 @pytest.fixture(
@@ -61,3 +63,49 @@ def test_user_that_may_not_read_all_keys_gets_nothing(address: str) -> None:
 
         assert survey(address, log_in(client, "alice").token) is None
         assert survey(address, log_in(client, "root").token) is not None
+
+
+def test_history_names_rewritten_and_deleted_objects_with_their_writers(address: str) -> None:
+    with ApiClient(address) as client:
+        for number in range(10):
+            client.put(*built_in("Secret", "quiet", f"s{number}", spec={2: bytes(50_000)}))
+        hot = built_in("ConfigMap", "runaway", "state", manager="sync", spec={3: bytes(10_000)})
+        revision = [client.put(*hot) for _ in range(50)][19].header.revision
+        compaction = rpc.CompactionRequest(revision=revision)
+        client.call("/etcdserverpb.KV/Compact", compaction, rpc.CompactionResponse)
+        for number in range(20):
+            key, value = custom("batch", f"w{number}", manager="cron\x1b", spec="x" * 5_000)
+            client.put(key, value)
+            deletion = rpc.DeleteRangeRequest(key=key)
+            client.call("/etcdserverpb.KV/DeleteRange", deletion, rpc.DeleteRangeResponse)
+
+    found = survey(address)
+
+    state, widgets = "/registry/configmaps/runaway/state", "/registry/example.com/widgets/batch/"
+    assert found is not None
+    assert found.history == {
+        state: 30 * sum(map(len, hot)),
+        widgets: pytest.approx(100_000, rel=0.1),
+    }
+    assert found.origins == {
+        "/registry/secrets/quiet/": Origin(kind="Secret", namespace="quiet", manager="kubectl"),
+        state: Origin(kind="ConfigMap", namespace="runaway", manager="sync"),
+        widgets: Origin(kind="Widget.example.com", namespace="batch", manager=r"cron\x1b"),
+    }
+
+
+def test_version_shows_the_history_before_the_watched_revisions(
+    address: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(keyspace, "WATCHED_REVISIONS_MAX", 8)
+    with ApiClient(address) as client:
+        revision = [client.put(b"/app/hot", bytes(992)) for _ in range(50)][9].header.revision
+        compaction = rpc.CompactionRequest(revision=revision)
+        client.call("/etcdserverpb.KV/Compact", compaction, rpc.CompactionResponse)
+        for number in range(10):
+            client.put(b"/other/%d" % number, b"")
+
+    found = survey(address)
+
+    assert found is not None
+    assert (found.history, found.origins) == ({"/app/hot": 40_000}, {})

@@ -48,7 +48,9 @@ def test_common_prefix_covers_most_keys(keys: dict[bytes, float], prefix: bytes)
 def test_largest_prefixes_explain_most_bytes(
     sizes: dict[bytes, float], prefixes: dict[str, int]
 ) -> None:
-    assert list(largest_prefixes(sizes).items()) == list(prefixes.items())
+    assert [(printable(name), n) for name, n in largest_prefixes(sizes).items()] == list(
+        prefixes.items()
+    )
 
 
 def test_printable_escapes_control_characters_and_binary_data() -> None:

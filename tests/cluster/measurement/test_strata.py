@@ -12,7 +12,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from conclave.cluster.measurement.keyspace import BYTES_MAX, DIVIDING_FRACTION, REQUESTS_MAX
-from conclave.cluster.measurement.prefixes import largest_prefixes
+from conclave.cluster.measurement.prefixes import largest_prefixes, printable
 from conclave.cluster.measurement.strata import Page, Strata
 
 KEYS = 100_000
@@ -30,7 +30,7 @@ class Survey:
 
     @property
     def prefixes(self) -> list[str]:
-        return list(largest_prefixes(self.strata.sizes()))
+        return list(map(printable, largest_prefixes(self.strata.sizes())))
 
 
 def survey(sizes: dict[bytes, int], requests_max: int = REQUESTS_MAX) -> Survey:

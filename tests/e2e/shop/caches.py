@@ -1,4 +1,4 @@
-"""A kopf operator with a finalizer. Each database owns a Deployment, so the owners are four deep."""
+"""A kopf operator with a finalizer. Each database owns a Deployment, which owns more."""
 
 import kopf
 from kubernetes import client

@@ -20,10 +20,11 @@ from msgspec.structs import replace as struct_replace
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.host.places import read_json, write_json
 from conclave.cluster.model.document import StatusDocument
-from conclave.cluster.model.errors import ClusterError, Conflict, NotRunning
+from conclave.cluster.model.errors import ClusterError, Conflict, NotRunning, WaitTimeout
 from conclave.cluster.model.service_settings.settings import Check, ServiceSettings
 from conclave.cluster.resources.ports import PortClaims, free_port
 from conclave.start import python_command
+from conclave.tools.kube.control_plane import encryption
 from conclave.tools.kube.control_plane.address import publish
 from conclave.tools.kube.control_plane.files import ADMIN, PlaneFiles
 from conclave.tools.kube.control_plane.kubeconfig_file import HOST
@@ -128,6 +129,8 @@ def start(client: ClusterClient, status: StatusDocument, wanted: Wanted) -> Iter
                 "the API server is already running without --trace",
                 hint="conclave kube down, then rerun the command",
             )
+    else:
+        encryption.check_key(client, status, wanted.arguments)
     wanted = remembered(files, wanted)
     write_json(files.folder / CHOSEN, {name: getattr(wanted, name) for name in REMEMBERED})
     if FAKE_NODES in known and not wanted.fake_nodes:
@@ -151,8 +154,10 @@ def start(client: ClusterClient, status: StatusDocument, wanted: Wanted) -> Iter
                 client.resume([settings.name])
                 client.start([settings.name])
             yield Started(settings.name, port, (time.monotonic() - began) * 1e3)
-    except BaseException:
+    except BaseException as error:
         _remove(client, reversed(added))
+        if isinstance(error, WaitTimeout) and added == [APISERVER.name]:
+            encryption.explain_timeout(error, client, status, wanted.arguments)
         raise
 
 

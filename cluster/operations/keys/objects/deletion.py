@@ -148,6 +148,7 @@ class _Search:
         began_s = ending.deleted_s if ending else None
         time = f", at {datetime.fromtimestamp(began_s, UTC):%Y-%m-%dT%H:%M:%SZ}" if began_s else ""
         notes = [f"The deletion of namespace {name} began after revision {revision}{time}."]
+        notes.append("For objects that were deleted before that, choose an earlier time with --at.")
         if after.first > revision + 1:
             self._warnings.append(
                 f"the revisions {revision + 1} to {after.first - 1} are neither in the history nor "

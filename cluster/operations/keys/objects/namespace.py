@@ -13,6 +13,7 @@ from typing import Final
 import msgspec
 
 from conclave.cluster.kubernetes.document import document_of, field_at
+from conclave.cluster.kubernetes.kinds import is_of_kind, kind_at
 from conclave.cluster.kubernetes.layout import CLAIMS, NAMESPACES, VOLUMES, Place
 from conclave.cluster.kubernetes.stored import Owner, Stored, is_encrypted, read_stored
 from conclave.cluster.model.errors import BadRequest, Conflict
@@ -20,7 +21,7 @@ from conclave.cluster.model.restored_keys import KeyOutcome, KindCount
 from conclave.cluster.operations.keys.objects import order, volumes
 from conclave.cluster.operations.keys.objects.owners import Owners
 from conclave.cluster.operations.keys.objects.review import NAMED_MAX, Review, wait_for_namespace
-from conclave.cluster.operations.keys.objects.selection import Selection, is_of_kind, kind_at
+from conclave.cluster.operations.keys.objects.selection import Selection
 from conclave.cluster.operations.keys.objects.services import NODE_PORTS, with_ports
 from conclave.cluster.operations.keys.plan import Omission, Write
 from conclave.cluster.operations.keys.request import Request

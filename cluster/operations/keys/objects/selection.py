@@ -3,30 +3,16 @@ PersistentVolumes, among which are those of its claims."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
-from functools import cache
-from typing import Final
+from collections.abc import Iterator
 
-from conclave.cluster.kubernetes.field_names import MESSAGES
 from conclave.cluster.kubernetes.layout import (
-    IRREGULAR,
     NAMESPACES,
     VOLUMES,
     Layout,
-    Place,
-    directory_of,
-    plural_of,
 )
-from conclave.cluster.kubernetes.stored import Stored
 from conclave.cluster.operations.keys.sources import History, Snapshot
 from conclave.node.machine.interval import prefix_end, prefix_range
 from conclave.node.proto import kv_pb2
-
-RESOURCES: Final = {
-    directory: kind.lower() if kind == "Endpoints" else plural_of(kind)
-    for kind, directory in IRREGULAR.items()
-}
-"""The names that kubectl has for the irregular directories."""
 
 
 class Selection:
@@ -79,31 +65,3 @@ def directories(history: History, layout: Layout, revision: int) -> Iterator[byt
                 yield directory
             start = prefix_end(directory) if directory else key + b"\0"
         start = max(start, end)
-
-
-def kind_at(place: Place, stored: Stored | None) -> str:
-    """The name of a kind for people. That of an encrypted object comes from its key."""
-    if place.group:
-        return f"{stored.kind if stored else _resource(place)}.{place.group}"
-    return stored.kind if stored else _kinds().get(place.directory, place.directory)
-
-
-def is_of_kind(place: Place, stored: Stored | None, kinds: Sequence[str]) -> bool:
-    """A kind is named as for kubectl: `Secret`, `secrets` or `widgets.example.com`."""
-    for kind in kinds:
-        word, _, group = kind.lower().partition(".")
-        is_named = _resource(place) in (word, plural_of(word))
-        own = place.group or (stored.api_version.rpartition("/")[0] if stored else group)
-        if (is_named or (stored and stored.kind.lower() == word)) and group in ("", own):
-            return True
-    return False
-
-
-def _resource(place: Place) -> str:
-    return RESOURCES.get(place.directory) or place.directory.rpartition("/")[2]
-
-
-@cache
-def _kinds() -> dict[str, str]:
-    kinds = [*(name.removesuffix("Spec") for name in MESSAGES), *IRREGULAR, "Namespace"]
-    return {directory_of(kind): kind for kind in kinds}

@@ -1,0 +1,487 @@
+"""The restore of Kubernetes' objects, against one member behind its client port."""
+
+import json
+import time
+from contextlib import ExitStack
+
+import pytest
+
+from conclave.cluster.kubernetes.protobuf import encode, unwrap, wrap
+from conclave.cluster.model.errors import BadRequest, Conflict, PartlyDone
+from conclave.cluster.operations import jobs
+from conclave.cluster.operations.access import Access
+from conclave.cluster.operations.keys import restore, sources
+from conclave.cluster.operations.keys.objects import order
+from conclave.cluster.operations.params import RestoreKeys
+from conclave.node.client.etcd_client import EtcdClient
+from conclave.node.machine.interval import prefix_range
+from conclave.node.proto import rpc
+from conclave.tools.terminal.view.object_view import object_line
+from conclave.tools.terminal.view.restore_view import plan_lines
+from tests.support.api_member import ApiMember, ServedMember
+from tests.support.etcd_process import running_etcd
+from tests.support.stored_objects import (
+    CREATED_S,
+    DEFINITION,
+    WIDGETS,
+    built_in,
+    claim,
+    custom,
+    encrypted,
+    entry,
+    namespace,
+    service,
+    volume,
+)
+
+SHOP = namespace("shop")
+PRICES = built_in("ConfigMap", "shop", "prices")
+FAMILY = [
+    custom("shop", "first"),
+    built_in("Deployment", "shop", "web", owner=("Widget", "first")),
+    built_in("ReplicaSet", "shop", "web-1", owner=("Deployment", "web")),
+    built_in("Pod", "shop", "web-1-a", owner=("ReplicaSet", "web-1")),
+]
+CLAIM, VOLUME = claim("shop", "data", "pv-1"), volume("pv-1", "shop", "data")
+
+
+class Store(EtcdClient):
+    def __init__(self, address):
+        super().__init__([address], timeout_s=30)
+        self.access = Access(endpoints=[address], timeout_s=30)
+
+    def write(self, *pairs):
+        puts = [rpc.RequestOp(request_put=rpc.PutRequest(key=k, value=v)) for k, v in pairs]
+        return self.txn(rpc.TxnRequest(success=puts)).header.revision
+
+    def remove(self, *pairs):
+        for key, _ in pairs:
+            revision = self.delete_range(rpc.DeleteRangeRequest(key=key)).header.revision
+        return revision
+
+    def lose(self, *pairs, uid=""):
+        """Create the namespace, and delete it as Kubernetes does. Returns the good revision."""
+        revision = self.write(namespace("shop", uid=uid), *pairs)
+        self.write(namespace("shop", uid=uid, deleting=True))
+        self.remove(*pairs, SHOP)
+        return revision
+
+    def pairs(self):
+        key, range_end = prefix_range(b"")
+        return {e.key: e for e in self.range(rpc.RangeRequest(key=key, range_end=range_end)).kvs}
+
+    def values(self):
+        return {key: each.value for key, each in self.pairs().items()}
+
+    def revisions(self, *pairs):
+        found = self.pairs()
+        return [found[key].mod_revision for key, _ in pairs]
+
+    def restore(self, **params):
+        params = {"namespace": None if "key" in params else "shop"} | params
+        return jobs.restore_keys(self.access, RestoreKeys(**params))
+
+    def refusals(self, **params):
+        with pytest.raises((PartlyDone, Conflict)) as failure:
+            self.restore(**params)
+        keys = failure.value.data["keys"]
+        return {e["key"].encode(): f"{e['reason']}; {e['hint']}" for e in keys if "hint" in e}
+
+
+@pytest.fixture(
+    params=["conclave", pytest.param("etcd", marks=[pytest.mark.e2e, pytest.mark.long])]
+)
+def store(request, tmp_path, monkeypatch):
+    """No controller runs here, so nothing has to wait for one."""
+    monkeypatch.setattr(order, "PAUSE_S", 0)
+    monkeypatch.setattr(restore, "LOOK_AGAIN_S", 0)
+    monkeypatch.setattr(sources, "PROGRESS_S", 0.02)
+    with ExitStack() as stack:
+        if request.param == "etcd":
+            request.getfixturevalue("clusters")
+        server = running_etcd(tmp_path) if request.param == "etcd" else ServedMember(ApiMember())
+        yield stack.enter_context(Store(stack.enter_context(server).address))
+
+
+def is_rising(numbers):
+    return numbers == sorted(set(numbers))
+
+
+@pytest.mark.parametrize("has_file", [False, True])
+def test_namespace_returns_without_the_keys_that_resemble_it(store, tmp_path, has_file):
+    own = [
+        PRICES,
+        service("shop", "web", "10.0.0.1"),
+        built_in("Endpoints", "shop", "web"),
+        FAMILY[0],
+    ]
+    others = [
+        namespace("shop-2"),
+        built_in("ConfigMap", "shop-2", "shop"),
+        built_in("ClusterRole", "", "shop"),
+        custom("", "shop"),
+        (b"/registry/example.com/shop/of-the-cluster", b"{}"),
+        (b"/registry/health", b""),
+        (b"/registry2/configmaps/shop/a", b""),
+    ]
+    store.write(DEFINITION, *others)
+    revision = store.lose(*own)
+    store.remove(*others)
+    (file := tmp_path / "a.db").write_bytes(b"".join(store.snapshot()))
+
+    report = store.restore(snapshot=str(file) if has_file else None)
+
+    assert store.values() == dict([DEFINITION, SHOP, *own])
+    assert (report["source_revision"], report["undo"]) == (
+        revision,
+        "kubectl delete namespace shop",
+    )
+    assert {each["kind"]: each["created"] for each in report["kinds"]} == dict.fromkeys(
+        ("ConfigMap", "Endpoints", "Namespace", "Service", "Widget.example.com"), 1
+    )
+
+
+def test_owners_come_first_and_the_namespace_last(store):
+    account, token = built_in("ServiceAccount", "shop", "a"), built_in("Secret", "shop", "token")
+    of_namespace = built_in("Role", "shop", "a", owner=("Namespace", "shop"))
+    store.write(DEFINITION)
+    store.lose(*FAMILY, CLAIM, VOLUME, account, token, of_namespace)
+
+    store.restore()
+
+    assert is_rising(store.revisions(CLAIM, *FAMILY, SHOP, of_namespace))
+    assert is_rising(store.revisions(account, token))
+    assert is_rising(store.revisions(CLAIM, VOLUME))
+
+
+def test_existing_namespace_gets_an_owner_with_its_objects_at_once_but_no_pod(store):
+    family = [built_in("Deployment", "shop", "web"), *FAMILY[2:]]
+    revision = store.write(SHOP, *family)
+    store.remove(*family)
+
+    report = store.restore(revision=revision)
+
+    assert (report["created"], report["skipped"], report["transactions"]) == (2, 1, 1)
+    assert "--namespace shop --rev" in report["undo"]
+    store.restore(revision=report["revision"] - 1, until=report["revision"], delete_extras=True)
+    assert store.values() == dict([SHOP])
+
+
+def test_events_expired_leases_and_ending_pods_are_skipped(store):
+    def lease(name, age_s):
+        spec = encode({2: 600, 4: encode({1: int(time.time()) - age_s, 2: 0})})
+        return built_in("Lease", "shop", name, spec={2: spec})
+
+    held = lease("held", 0)
+    ending = built_in("Pod", "shop", "old", deleting=True)
+    store.lose(built_in("Event", "shop", "a"), lease("expired", 700), held, ending)
+
+    assert store.restore()["skipped"] == 3
+    assert store.values() == dict([SHOP, held])
+
+
+def test_last_of_two_deletions_counts_and_a_warning_names_the_first(store, monkeypatch):
+    monkeypatch.setattr("tests.support.stored_objects.CREATED_S", int(time.time()))
+    monkeypatch.setattr("tests.support.stored_objects.DELETED_S", int(time.time()))
+    first, second = store.lose(PRICES), store.lose(uid="second")
+
+    plan = store.restore(dry_run=True)
+
+    assert (plan["source_revision"], plan["created"]) == (second, 1)
+    assert any(f"--namespace shop --rev {first} " in each for each in plan["warnings"])
+
+
+def test_objects_that_were_created_again_stay(store):
+    account = built_in("ServiceAccount", "shop", "default")
+    store.lose(PRICES, account, CLAIM, VOLUME)
+    new = [
+        namespace("shop", uid="new"),
+        built_in("ServiceAccount", "shop", "default", uid="new-account"),
+        claim("shop", "data", "pv-2", uid="new-claim"),
+    ]
+    store.write(*new)
+
+    refusals = store.refusals()
+
+    assert [*refusals] == [CLAIM[0]]
+    assert "was created since" in refusals[CLAIM[0]]
+    assert store.values() == dict([*new, PRICES])
+
+
+def test_repetition_completes_a_restore_and_never_takes_back_later_changes(store):
+    revision = store.lose(PRICES, CLAIM, VOLUME)
+    store.write(CLAIM)  # all that an interrupted restore has written
+
+    assert store.restore()["created"] == 3
+    with pytest.raises(Conflict, match="restored already") as refusal:
+        store.restore()
+    assert f"--rev {revision} " in refusal.value.hint
+
+
+def test_terminating_namespace_is_refused_now_and_as_a_source(store):
+    held = built_in("ConfigMap", "shop", "held", finalizer="example.com/hold", deleting=True)
+    good = store.write(SHOP, PRICES)
+    terminating = store.write(namespace("shop", deleting=True), held)
+    store.remove(PRICES)
+
+    with pytest.raises(Conflict, match="still being deleted") as now:
+        store.restore()
+    assert "ConfigMap held (example.com/hold)" in now.value.data["cause"]
+    assert (
+        "namespace shop is being deleted"
+        in store.refusals(key=PRICES[0].decode(), revision=good)[PRICES[0]]
+    )
+    assert "being deleted now" in store.refusals(key=SHOP[0].decode(), revision=good)[SHOP[0]]
+
+    store.remove(held, SHOP)
+    with pytest.raises(Conflict, match="already being deleted") as then:
+        store.restore(revision=terminating)
+    assert then.value.hint.startswith("conclave kv restore --namespace shop --endpoints")
+    assert "--namespace shop" in store.refusals(key=SHOP[0].decode(), revision=terminating)[SHOP[0]]
+    assert store.values() == {}
+
+
+def test_any_restore_refuses_an_object_that_was_being_deleted_and_writes_the_rest(store):
+    ending = custom(
+        "shop", "ending", deletionTimestamp="2030-01-01T00:00:30Z", deletionGracePeriodSeconds=30
+    )
+    revision = store.write(SHOP, ending, FAMILY[0])
+    store.remove(ending, FAMILY[0])
+
+    refusals = store.refusals(key="/registry/example.com/", prefix=True, revision=revision)
+
+    assert "choose a time before 2030-01-01T00:00:00Z" in refusals[ending[0]]
+    assert store.values() == dict([SHOP, FAMILY[0]])
+
+
+def test_restore_into_a_missing_namespace_warns(store):
+    revision = store.lose(PRICES)
+
+    report = store.restore(key=PRICES[0].decode(), revision=revision)
+
+    assert any("kv restore --namespace shop" in each for each in report["warnings"])
+
+
+@pytest.mark.parametrize("by_key", [False, True])
+@pytest.mark.parametrize(
+    ("rival", "address"),
+    [(("10.0.0.1", 30001), "cluster IP 10.0.0.1"), (("10.0.0.2", 30000), "node port 30000")],
+)
+def test_service_is_refused_if_its_address_was_taken_even_after_the_plan(
+    store, by_key, rival, address
+):
+    web = service("shop", "web", "10.0.0.1", 30000)
+    params = {"revision": store.lose(web), **({"key": web[0].decode()} if by_key else {})}
+    plan = store.restore(dry_run=True, **params)
+    store.write(service("other", "new", *rival))
+
+    refusals = store.refusals(planned_at=plan["revision"], **params)
+
+    assert f"Service other/new has taken its {address}" in refusals[web[0]]
+    assert web[0] not in store.values()
+
+
+def test_services_may_swap_their_ports_and_headless_ones_share_no_ip(store):
+    def services(*ports):
+        return [service("shop", name, "None", port) for name, port in zip("ab", ports, strict=True)]
+
+    revision = store.write(SHOP, *services(30000, 30001), service("other", "c", "None"))
+    store.write(*services(30001, 30000))
+
+    assert store.restore(key="/registry/services/", prefix=True, revision=revision)["changed"] == 2
+
+
+def test_node_port_is_allocated_beside_the_others(store):
+    key = b"/registry/ranges/servicenodeports"
+    store.lose(service("shop", "web", "10.0.0.1", 30009))
+    store.write((key, wrap("v1", "RangeAllocation", encode({1: b"", 2: "30000-32767", 3: b"\1"}))))
+
+    store.restore()
+
+    assert bytes(unwrap(store.values()[key])[1].raw(3)) == b"\2\1"
+
+
+def test_deleted_volume_returns_with_a_warning_and_a_released_one_stays(store):
+    kept, foreign = volume("pv-2", "shop", "logs", "Retain"), volume("pv-3", "shop-2", "data")
+    store.lose(
+        CLAIM, VOLUME, claim("shop", "logs", "pv-2"), volume("pv-2", "shop", "logs"), foreign
+    )
+    store.write(kept)
+
+    report = store.restore()
+
+    assert {k: v for k, v in store.values().items() if b"volumes/" in k} == dict([VOLUME, kept])
+    assert any("1 PersistentVolume was probably deleted" in each for each in report["warnings"])
+    assert "The content of a volume is not in etcd, so it is not restored." in report["notes"]
+
+
+@pytest.mark.parametrize(
+    ("present", "reason"),
+    [
+        (volume("pv-1", "other", "new"), "belongs to the claim other/new"),
+        (volume("pv-1", "shop", "data", deleting=True), "is being deleted now"),
+    ],
+)
+def test_claim_is_refused_if_it_cannot_have_its_volume(store, present, reason):
+    store.lose(CLAIM, VOLUME)
+    store.write(present)
+
+    assert reason in store.refusals()[CLAIM[0]]
+    assert store.values() == dict([SHOP, present])
+
+
+def test_custom_resource_without_its_definition_is_refused_with_all_that_it_owns(store):
+    revision = store.lose(*FAMILY, PRICES, DEFINITION)
+
+    refusals = store.refusals()
+
+    assert [*refusals] == [FAMILY[0][0]]
+    assert f"kv restore {WIDGETS.decode()} --rev {revision}" in refusals[FAMILY[0][0]]
+    assert store.values() == dict([SHOP, PRICES])
+
+
+def test_namespace_whose_owner_is_gone_is_refused(store):
+    owner = custom("", "tenant")
+    store.write(DEFINITION, owner, namespace("shop", owner=("Widget", "tenant")), PRICES)
+    store.remove(owner, SHOP, PRICES)
+
+    with pytest.raises(Conflict, match="its owner Widget tenant does not exist"):
+        store.restore()
+    store.write(owner)
+    assert store.restore()["created"] == 2
+
+
+@pytest.mark.parametrize(
+    ("params", "restored"),
+    [
+        ({"kinds": ("ConfigMap", "services")}, [PRICES, service("shop", "prices", "10.0.0.1")]),
+        ({"kinds": ("widgets.example.com",)}, [FAMILY[0]]),
+        ({"kinds": ("configmap",), "key": "prices"}, [PRICES]),
+        ({"key": "data"}, [CLAIM, VOLUME]),
+    ],
+)
+def test_kind_and_name_narrow_the_plan(store, params, restored):
+    store.write(DEFINITION)
+    store.lose(*FAMILY, PRICES, service("shop", "prices", "10.0.0.1"), CLAIM, VOLUME)
+
+    store.restore(namespace="shop", **params)
+
+    assert store.values() == dict([DEFINITION, SHOP, *restored])
+
+
+def test_narrow_plan_refuses_an_orphan_and_names_the_kinds_after_a_mistake(store):
+    store.write(DEFINITION)
+    store.lose(*FAMILY)
+
+    with pytest.raises(BadRequest, match="no such object") as mistake:
+        store.restore(kinds=("deploy",))
+    assert "Deployment, Pod, ReplicaSet and Widget.example.com" in mistake.value.hint
+    assert "its owner Deployment web" in store.refusals(kinds=("ReplicaSet",))[FAMILY[2][0]]
+
+
+def test_encrypted_objects_return_unchanged_after_their_owners_and_before_what_they_own(store):
+    widget, secret = encrypted(FAMILY[0]), encrypted(built_in("Secret", "shop", "db"))
+    store.write(DEFINITION)
+    store.lose(widget, *FAMILY[1:], secret)
+
+    report = store.restore()
+
+    assert store.values().items() >= {widget, secret}
+    assert is_rising(store.revisions(widget, *FAMILY[1:], secret, SHOP))
+    assert any("Secret and widgets.example.com" in each for each in report["notes"])
+
+
+def test_encrypted_namespace_needs_a_time(store):
+    revision = store.write(encrypted(SHOP))
+    store.write(encrypted(SHOP, b"terminating"))
+    store.remove(SHOP)
+
+    with pytest.raises(BadRequest, match="is encrypted"):
+        store.restore()
+    assert store.restore(revision=revision)["created"] == 1
+
+
+def test_another_prefix_is_restored_only_if_it_is_named(store):
+    pairs = [(key.replace(b"/registry", b"/kubernetes.io"), value) for key, value in (SHOP, PRICES)]
+    store.write(*pairs)
+    store.remove(*pairs)
+
+    with pytest.raises(BadRequest, match="is not in the history") as mistake:
+        store.restore()
+    assert "--etcd-prefix" in mistake.value.hint
+    store.restore(etcd_prefix="kubernetes.io")
+    assert store.values() == dict(pairs)
+
+
+def test_deletion_that_began_before_the_compaction_is_not_mistaken_for_a_good_state(store):
+    store.compact(store.lose(PRICES) + 1)
+
+    with pytest.raises(BadRequest, match="is not in the history since revision"):
+        store.restore()
+
+
+def test_namespace_that_is_deleted_again_at_once_is_a_failure(store, monkeypatch):
+    store.lose(PRICES)
+    monkeypatch.setattr(restore, "_wait", lambda _: store.remove(SHOP, PRICES))
+
+    with pytest.raises(PartlyDone, match="is being deleted again") as failure:
+        store.restore()
+
+    assert any("deleted 2 restored objects" in each for each in failure.value.data["warnings"])
+
+
+def test_plan_names_the_changed_fields_and_no_value(store, tmp_path):
+    def objects(password):
+        applied = "kubectl.kubernetes.io/last-applied-configuration", f'{{"password":"{password}"}}'
+        return [
+            built_in(
+                "Secret", "shop", "db", annotation=applied, spec={2: entry("password", password)}
+            ),
+            encrypted(built_in("Secret", "shop", "hidden"), password.encode()),
+            custom(
+                "shop", "first", spec={"users": [{"name": "a", "password": password}], "size": 1}
+            ),
+        ]
+
+    revision = store.write(DEFINITION, SHOP, *objects("hunter1"))
+    store.write(*objects("hunter2"))
+
+    plan = store.restore(revision=revision, dry_run=True, list_to=str(tmp_path / "keys"))
+
+    assert [each["fields"] for each in plan["keys"]] == [
+        ["spec.users[name=a].password"],
+        ["metadata.annotations[kubectl.kubernetes.io/last-applied-configuration]", "data.password"],
+        [],
+    ]
+    shown = json.dumps(plan), *plan_lines(plan), (tmp_path / "keys").read_text()
+    assert not any("hunter" in each for each in shown)
+
+
+@pytest.mark.parametrize(
+    ("params", "message"),
+    [
+        ({"namespace": "Shop"}, "not a valid name"),
+        ({"namespace": "shop", "key": "/registry/x"}, "name of an object"),
+        ({"key": "a", "revision": 1, "kinds": ("Secret",)}, "need --namespace"),
+    ],
+)
+def test_wrong_parameters_are_explained(params, message):
+    with pytest.raises(BadRequest, match=message):
+        RestoreKeys(**params).checked_key()
+
+
+@pytest.mark.parametrize(
+    ("value", "beginning"),
+    [
+        (PRICES[1], "ConfigMap shop/prices, age 1h00m, last written by kubectl, "),
+        (namespace("a", deleting=True)[1], "Namespace a, age 1h00m, deletion began 58m20s ago, "),
+        (FAMILY[0][1], "Widget shop/first, last written by kubectl, "),
+        (encrypted(PRICES)[1], "a Kubernetes object, encrypted with aesgcm, "),
+        (PRICES[1][:-9], None),
+        (b'{"apiVersion": "v1", "kind": "Config"}', None),
+    ],
+)
+def test_object_is_described_in_one_line(value, beginning):
+    line = object_line(value, CREATED_S + 3_600)
+
+    assert (line and line[: len(beginning)]) == beginning

@@ -1,0 +1,92 @@
+"""Kubernetes objects as the API server stores them, each as a key and a value."""
+
+import json
+
+from conclave.cluster.kubernetes.layout import directory_of
+from conclave.cluster.kubernetes.protobuf import encode, wrap
+
+CREATED_S = 1_700_000_000
+DELETED_S = CREATED_S + 100
+APPS = ("Deployment", "ReplicaSet", "StatefulSet")
+WIDGETS = b"/registry/apiextensions.k8s.io/customresourcedefinitions/widgets.example.com"
+DEFINITION = WIDGETS, b'{"spec": {"names": {"kind": "Widget"}}}'
+
+
+def uid_of(kind, name):
+    return f"uid-{kind}-{name}"
+
+
+def api_version_of(kind):
+    return "example.com/v1" if kind == "Widget" else "apps/v1" if kind in APPS else "v1"
+
+
+def built_in(
+    kind,
+    namespace,
+    name,
+    *,
+    uid="",
+    owner=None,
+    deleting=False,
+    finalizer="",
+    manager="kubectl",
+    spec=None,
+    annotation=None,
+):
+    """An object in protobuf. `owner` is a kind and a name. `spec` has the other fields."""
+    metadata = {1: name, 3: namespace, 5: uid or uid_of(kind, name), 8: encode({1: CREATED_S})}
+    if deleting:
+        metadata[9] = encode({1: DELETED_S})
+    if annotation:
+        metadata[12] = entry(*annotation)
+    if owner:
+        metadata[13] = encode(
+            {1: owner[0], 3: owner[1], 4: uid_of(*owner), 5: api_version_of(owner[0])}
+        )
+    if finalizer:
+        metadata[14] = finalizer
+    metadata[17] = encode({1: manager, 4: encode({1: CREATED_S})})
+    key = "/".join(filter(None, ("/registry", directory_of(kind), namespace, name)))
+    return key.encode(), wrap(
+        api_version_of(kind), kind, encode({1: encode(metadata), **(spec or {})})
+    )
+
+
+def entry(name, value):
+    """One entry of a map."""
+    return encode({1: name, 2: value})
+
+
+def custom(namespace, name, *, manager="kubectl", spec=None, **metadata):
+    """A Widget, in JSON."""
+    metadata |= {"name": name, "namespace": namespace, "uid": uid_of("Widget", name)}
+    metadata["managedFields"] = [{"manager": manager, "time": "2023-11-14T22:13:20Z"}]
+    found = {"apiVersion": "example.com/v1", "kind": "Widget", "metadata": metadata, "spec": spec}
+    key = "/".join(filter(None, ("/registry/example.com/widgets", namespace, name)))
+    return key.encode(), json.dumps(found).encode()
+
+
+def namespace(name, **options):
+    return built_in("Namespace", "", name, **options)
+
+
+def service(namespace, name, ip, node_port=0):
+    spec = encode({1: encode({3: 80, 5: node_port}), 3: ip, 18: ip})
+    return built_in("Service", namespace, name, spec={2: spec})
+
+
+def claim(namespace, name, volume, **options):
+    return built_in(
+        "PersistentVolumeClaim", namespace, name, spec={2: encode({3: volume})}, **options
+    )
+
+
+def volume(name, namespace, claim, policy="Delete", **options):
+    reference = encode({2: namespace, 3: claim, 4: uid_of("PersistentVolumeClaim", claim)})
+    return built_in(
+        "PersistentVolume", "", name, spec={2: encode({4: reference, 5: policy})}, **options
+    )
+
+
+def encrypted(pair, content=b"\x01"):
+    return pair[0], b"k8s:enc:aesgcm:v1:key1:" + content
