@@ -194,7 +194,7 @@ fuzz: .venv/installed
 
 ##@ Measure
 .PHONY: bench bench-size bench-commands bench-proxy bench-transparency bench-explore soak
-.PHONY: bench-recording host-loss
+.PHONY: bench-recording bench-namespace host-loss
 
 MEASURE = $(MODULE) tests.bench.interpreter
 BENCH_HEAVY = $(MEASURE) tests.bench.heavy_requests $(ETCD:%=--etcd %)

@@ -224,9 +224,9 @@ class SnapshotFile:
                 return sorted({**dict(stored), b"scheduledCompactRev": revision}.items())
         return stored
 
-    def versions(self) -> Iterator[tuple[bytes, bytes]]:
+    def versions(self, activity: str = "comparing the snapshots") -> Iterator[tuple[bytes, bytes]]:
         """The stored versions of all keys: each revision, with its encoded `KeyValue`."""
-        return self._read("comparing the snapshots", b"key")
+        return self._read(activity, b"key")
 
     def _read(self, activity: str, bucket: bytes) -> Iterator[tuple[bytes, bytes]]:
         return self.database.items(bucket, self._reporter(activity))

@@ -44,6 +44,7 @@ RUN_BYTES: Final = 64 << 20
 """Memory for sorting the versions of a snapshot."""
 PLACE_BYTES: Final = 17
 """The revision under which a snapshot has a version. That of a deletion has one more byte."""
+READING: Final = "reading the snapshot"
 PROGRESS_S: Final = 0.2
 """Time between two requests for the progress of a watch. A server that is behind ignores them."""
 Entry = tuple[bytes, bytes]
@@ -250,7 +251,7 @@ class Snapshot:
         """The states of a key from the last compaction on, the oldest first."""
         found = {self.oldest: Version(self.oldest, None)}
         with self._decoding():
-            for place, stored in self._file.database.items(b"key"):
+            for place, stored in self._file.versions(READING):
                 if key in stored and (state := kv_pb2.KeyValue.FromString(stored)).key == key:
                     first = max(_main_of(place), self.oldest)
                     found[first] = Version(first, None if len(place) > PLACE_BYTES else state)
@@ -286,10 +287,9 @@ class Snapshot:
 
     def _entries(self, revision: int, bounds: tuple[bytes, bytes]) -> Iterator[Entry]:
         low, high = interval(*bounds)
-        database, decode = self._file.database, kv_pb2.KeyValue.FromString
-        report = partial(progress.report, "reading the snapshot", total=database.used_bytes)
+        decode = kv_pb2.KeyValue.FromString
         with self._decoding():
-            for place, stored in database.items(b"key", report):
+            for place, stored in self._file.versions(READING):
                 if _main_of(place) > revision:
                     return
                 if (key := decode(stored).key) and contains(low, high, key):
