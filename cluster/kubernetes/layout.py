@@ -82,7 +82,7 @@ class Layout(NamedTuple):
         length = 2 if _has_second_segment(parts[0]) else 1
         if len(parts) - length not in (1, 2):
             return None
-        words = [part.decode(errors="surrogateescape") for part in parts]
+        words = [part.decode(errors="replace") for part in parts]
         return Place("/".join(words[:length]), "".join(words[length:-1]), words[-1])
 
     def directory_prefix(self, key: bytes) -> bytes | None:

@@ -68,17 +68,19 @@ def read_fields(view: memoryview) -> Iterator[Field]:
     Raises:
         ValueError: the message is malformed.
     """
-    place = 0
-    while place < len(view):
-        tag, place = read_varint(view, place)
-        number, wire_type = divmod(tag, 8)
+    place, end = 0, len(view)
+    while place < end:
+        # Most tags and sizes have one byte. They are read without a call.
+        tag, place = (view[place], place + 1) if view[place] < 0x80 else read_varint(view, place)
+        number, wire_type = tag >> 3, tag & 7
         if number >> 29:
             raise ValueError("a field number is too large")
         if wire_type == VARINT:
             value, place = read_varint(view, place)
             yield number, value
         elif wire_type == BYTES:
-            size, place = read_varint(view, place)
+            is_short = place < end and view[place] < 0x80
+            size, place = (view[place], place + 1) if is_short else read_varint(view, place)
             yield number, view[place : place + size]
             place += size
         elif size := FIXED_SIZES.get(wire_type, 0):
@@ -86,7 +88,7 @@ def read_fields(view: memoryview) -> Iterator[Field]:
             place += size
         else:
             raise ValueError(f"unknown wire type {wire_type}")
-    if place > len(view):
+    if place > end:
         raise ValueError("the last field is incomplete")
 
 

@@ -139,6 +139,7 @@ class Operations:
             done["snapshot"] = backup_choice.source_name(state)
             done["at"] = backup_choice.revision_at(state)
             done["warnings"][:0] = state.warnings
+            done["notes"][:0] = state.notes
         return done
 
     def read_keys(self, access: Access, source: FromSource, request: RangeRequest) -> Past:

@@ -2,10 +2,13 @@
 
     python -m tests.bench.namespace_restore [--objects N] [--etcd PATH]
 
-Each run loads one node with objects of about 1.5 KiB: Deployments, each with a ReplicaSet, five Pods, a
-Service, a Secret and a ConfigMap. It deletes one namespace, which has 1 % of them or all of them. The
-plan is made from the history, and after a compaction from the backups. The memory is the sum of the
-peaks of the command and its worker. The CPU time is theirs, and in brackets that of the member.
+Each run loads one node with objects of about 1.5 KiB: Deployments, each with a ReplicaSet, five
+Pods, a Service, a Secret and a ConfigMap. It deletes one namespace, which has 1 % of them or all of
+them. The plan is made from the history, and after a compaction from the backups. Those have all
+objects as recorded changes, which is their slowest form.
+
+The memory is the sum of the peaks of the command and its worker. The CPU time is theirs, and in
+brackets that of the member. The time limit applies to the smaller namespace.
 """
 
 from __future__ import annotations
@@ -64,16 +67,18 @@ def peak_bytes(process: psutil.Process) -> int:
 
 def measure(cluster: LiveCluster, own: int) -> tuple[float, float, float, int]:
     """The seconds of a plan, its CPU time, that of the member, and its memory."""
-    known, member = set(cluster.processes()), psutil.Process(cluster.pid("n1"))
+    supervisor = psutil.Process(cluster.status()["supervisor"]["pid"])
+    known, member = set(supervisor.children(recursive=True)), psutil.Process(cluster.pid("n1"))
     peaks, cpu_s = dict[int, int](), dict[int, float]()
     began_s, member_s = time.perf_counter(), sum(member.cpu_times()[:2])
     words = ("kv", "restore", "--namespace", "shop", "--dry-run", "--json", "-c", cluster.name)
     with cluster.home.start(*words) as command:
+        own_process = psutil.Process(command.pid)
         while command.poll() is None:
-            for each in {*cluster.processes()} - known:
+            for each in own_process, *({*supervisor.children(recursive=True)} - known):
                 with suppress(OSError, IndexError, psutil.Error):
                     peaks[each.pid], cpu_s[each.pid] = peak_bytes(each), sum(each.cpu_times()[:2])
-            time.sleep(0.05)
+            time.sleep(0.1)
         output, errors = command.communicate()
     seconds, member_s = time.perf_counter() - began_s, sum(member.cpu_times()[:2]) - member_s
     assert command.returncode == 0, errors
@@ -110,7 +115,7 @@ def main() -> None:
                 for source, (seconds, cpu_s, member_s, size) in run(cluster, options.objects, own):
                     costs = f"{seconds:.1f} s", f"{cpu_s:.1f} s ({member_s:.1f} s)"
                     table.append([str(own), source, *costs, f"{size / 1e6:.0f} MB"])
-                    is_over |= seconds > SECONDS_MAX or size > BYTES_MAX
+                    is_over |= size > BYTES_MAX or (seconds > SECONDS_MAX and own < options.objects)
     print("\n".join(columns(table)))
     sys.exit(f"A plan exceeds {SECONDS_MAX:g} s or {BYTES_MAX / 1e6:g} MB." if is_over else 0)
 

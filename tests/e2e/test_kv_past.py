@@ -51,7 +51,7 @@ def test_keys_are_read_from_the_history_the_backups_and_a_file(fresh, tmp_path, 
     served = document(cluster, *keys, *options)
     write(cluster, (b"a/1", None), (b"a/2", b"new"))
 
-    assert conclave(cluster, *keys, "--at", before).stdout.split() == "a/1 z a/2 x a/3 y".split()
+    assert conclave(cluster, *keys, "--at", before).stdout == "a/1\nz\na/2\nx\na/3\ny\n"
     assert cluster.client.call("snapshot.flush")["saved"]
     cluster.client.call("compact")
     found = cluster.client.call("kv.get", key="a/", prefix=True, at=before, limit=1)
@@ -63,7 +63,7 @@ def test_keys_are_read_from_the_history_the_backups_and_a_file(fresh, tmp_path, 
     cluster.down()
     read = document(cluster, *keys, *options, "--from", file)
     assert [read[name] for name in ("kvs", "count", "more")] == [served["kvs"], 3, served["more"]]
-    assert conclave(cluster, *keys, "--from", "latest").stdout.split() == "a/2 new a/3 y".split()
+    assert conclave(cluster, *keys, "--from", "latest").stdout == "a/2\nnew\na/3\ny\n"
     assert conclave(cluster, *keys, "--from", file, "--rev", 99).returncode == Exit.USAGE
 
 

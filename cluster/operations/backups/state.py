@@ -80,6 +80,8 @@ class State(NamedTuple):
     """The time that was asked for."""
     uncertain_ms: float = 0.0
     """The state may lack the writes of this period before it."""
+    notes: tuple[str, ...] = ()
+    """Why this state was chosen."""
 
 
 def build(

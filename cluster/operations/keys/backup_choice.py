@@ -48,7 +48,7 @@ def named_build(
     if found is None:
         return build(wanted, cluster, data, directory)
     state = build(wanted._replace(revision=found.revision), cluster, data, directory)
-    return state._replace(warnings=[*found.warnings, *state.warnings])
+    return state._replace(warnings=[*found.warnings, *state.warnings], notes=tuple(found.notes))
 
 
 def state_for(

@@ -103,7 +103,7 @@ class KeyRestore:
         self._began_s = time.monotonic()
         self._writer: Writer | None = None
         self._done = Tally()
-        self._notes = list(notes)
+        self._notes = [*notes, *(state.notes if state else ())]
         self._namespace: NamespaceReview | None = None
         self._kinds: list[KindCount] = []
 
@@ -141,6 +141,8 @@ class KeyRestore:
 
         def is_alive(lease: int) -> bool:
             """Another cluster may have given the ID to another lease."""
+            if namespace:  # only its Events have leases, and the review skips them
+                return True
             ttl = history.granted_ttl(lease)
             return ttl > 0 and (snapshot is None or snapshot.lease_ttls.get(lease) == ttl)
 
@@ -426,7 +428,9 @@ class KeyRestore:
         if not (writer.transactions or writer.unknown):
             return None
         if self._namespace and not self._namespace.exists:  # Kubernetes must run the finalizers
-            return joined(("kubectl", "delete", "namespace", self._request.namespace))
+            delete = joined(("kubectl", "delete", "namespace", self._request.namespace))
+            is_complete = self._done.counts.total() == self._plan.to_write.counts.total()
+            return delete if is_complete else f"{self.completion()} && {delete}"
         creates = any(write.outcome == "created" for write in writer.unknown)
         return self._request.command(
             snapshot="",

@@ -115,8 +115,10 @@ class NamespaceReview(Review):
         self._check_source(revision)
 
     def present(self, revision: int) -> Iterator[kv_pb2.KeyValue]:
-        """Yield the keys of the cluster."""
-        return filter(self._is_chosen, self._selection.keys(self._history, revision))
+        """Yield the keys of the cluster. New Events would only fill the list of extras."""
+        events = self._layout.key("events", "")
+        found = self._selection.keys(self._history, revision)
+        return (e for e in found if not e.key.startswith(events) and self._is_chosen(e))
 
     def _is_chosen(self, pair: kv_pb2.KeyValue) -> bool:
         if not (self._request.kinds or self._request.key):

@@ -61,6 +61,7 @@ class Review:
 
     def refuse(self, key: bytes, reason: str, hint: str) -> None:
         """The first reason for a key counts."""
+        reason = reason.encode(errors="backslashreplace").decode()  # it may quote any bytes
         self.omissions.setdefault(key, Omission("refused", reason, hint))
 
     def _check(self, write: Write, wanted: Stored | None, present: Stored | None) -> None:
