@@ -80,6 +80,8 @@ def test_connected_cluster_gets_a_namespace_from_before_its_later_snapshots(
 
         until(is_saved, f"a snapshot of revision {revision}")
 
+    before_backups = write(external, namespace("old"))
+    write(external, (namespace("old")[0], None), (b"other", b"0"))
     try:
         home.done(
             "connect",
@@ -100,7 +102,9 @@ def test_connected_cluster_gets_a_namespace_from_before_its_later_snapshots(
 
         named = json.loads(home.done(*words, "--from", backups))
         report = api_of(home, "prod", monkeypatch).restore_keys(namespace="shop", kinds="ConfigMap")
+        old = client.call("kv.restore", namespace="old", dry_run=True)
 
+        assert old["source_revision"] == before_backups
         assert (named["source_revision"], named["created"]) == (good, 2)
         assert (report["source_revision"], report["created"], report["warnings"]) == (good, 2, [])
         assert conclave(external, "kv", "get", "other").stdout.split() == ["other", "3"]

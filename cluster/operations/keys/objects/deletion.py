@@ -172,14 +172,16 @@ class _Search:
         unusable = (catalogue.DAMAGED, catalogue.OTHER_HOME)
         paths = {each["path"] for each in found["snapshots"] if each["kept"] not in unusable}
         usable = [each for each in shelf.backups if each.path in paths]
-        identity = Identity(backups.wanted.identity)
-        for number, backup in enumerate(reversed(usable)):
-            progress.report("searching the backups", number, len(usable))
-            if backup.label.history != usable[-1].label.history:
-                continue  # its revisions mean something else
+        # The revisions of an earlier history mean something else.
+        usable = [each for each in usable if each.label.history == usable[-1].label.history]
+        identity, total = Identity(backups.wanted.identity), len(usable)
+        while usable:
+            progress.report("searching the backups", total - len(usable), total)
+            backup = usable.pop()
+            earlier = shelf.reach(usable[-1], intact=True) if usable else 0
             try:
                 with fetching(found["directory"], Path(gettempdir())):
-                    periods = self._of_backup(shelf, backup, identity)
+                    periods = self._of_backup(shelf, backup, identity, earlier)
             except ConfigError as error:
                 self._warnings.append(f"a backup was skipped: {error}")
                 continue
@@ -187,8 +189,11 @@ class _Search:
                 self._earliest = period
                 yield period
 
-    def _of_backup(self, shelf: Shelf, backup: Backup, identity: Identity) -> list[Period]:
-        """The periods before `oldest`, in a snapshot and its changes."""
+    def _of_backup(
+        self, shelf: Shelf, backup: Backup, identity: Identity, earlier: int
+    ) -> list[Period]:
+        """The periods before `oldest`, in a snapshot and its changes. The backup before it leads up
+        to the revision `earlier`."""
         known, label = self._earliest, backup.label
         end, reach = known.first if known else inf, shelf.reach(backup, intact=True)
         if max(label.compacted, 1) >= end:
@@ -197,8 +202,9 @@ class _Search:
         for file in shelf.after(backup, intact=True):
             for batch in shelf.batches(file, identity) if file.after < end else ():
                 changes += _changes_in(batch.events, self._key, label.revision, end)
-        if known and label.revision < end <= reach and not changes:
-            return [Period(label.revision, known.first - 1, known.state)]  # saves the unpacking
+        if known and end <= reach and label.revision <= earlier and not changes:
+            # The snapshot adds nothing, so it is not unpacked.
+            return [Period(label.revision, known.first - 1, known.state)] * (label.revision < end)
         snapshot = Snapshot(self._request, shelf.snapshot(backup, identity, Path(gettempdir())))
         return list(_periods([*snapshot.versions(self._key), *changes], int(min(reach, end - 1))))
 
