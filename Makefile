@@ -188,7 +188,7 @@ blind-test: compile
 		$(FIRST:%=--first %) $(METHOD:%=--method %) $(ETCD:%=--etcd %) \
 		$(BENCHMARK:%=--benchmark %) $(KEEP:%=--keep %) $(REPLAY:%=--replay %)
 
-## repair-test: Check --auto-repair on 100 real faults [SEED SEEDS FIRST JOBS HEALTHY]
+## repair-test: Check --auto-repair on 100 real faults [SEEDS FIRST BEYOND HEALTHY]
 repair-test: compile etcd
 	$(MODULE) tests.repairs --etcd $(SLOW_ETCD) --jobs $(JOBS) $(SEED:%=--seed %) \
 		$(SEEDS:%=--seeds %) $(FIRST:%=--first %) $(BEYOND:%=--beyond) $(HEALTHY:%=--healthy %)
@@ -199,7 +199,7 @@ fuzz: .venv/installed
 
 ##@ Measure
 .PHONY: bench bench-size bench-commands bench-proxy bench-transparency bench-explore soak
-.PHONY: bench-recording host-loss
+.PHONY: bench-recording bench-namespace host-loss
 
 MEASURE = $(MODULE) tests.bench.interpreter
 BENCH_HEAVY = $(MEASURE) tests.bench.heavy_requests $(ETCD:%=--etcd %)
@@ -248,6 +248,10 @@ bench-explore: compile
 ## bench-recording: Measure the recording of changes, and their replay [ETCD]
 bench-recording: compile
 	$(MODULE) tests.bench.recording $(ETCD:%=--etcd %)
+
+## bench-namespace: Measure the plan for a namespace among 100,000 objects [ETCD]
+bench-namespace: compile
+	$(MODULE) tests.bench.namespace_restore $(ETCD:%=--etcd %)
 
 ## host-loss: Lose a host 20 times, and restore it from S3 [RUNS ETCD KUBE_BIN]
 host-loss: compile

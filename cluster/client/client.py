@@ -111,7 +111,7 @@ OWN_LIMITS_MS = {
     **IDLE_MS,
     "restore": RESTORE_MS,
     "plan": OPERATION_MS,
-    **dict.fromkeys(("recover", "install", "reconfigure", "kv.restore"), OPERATION_MS),
+    **dict.fromkeys(("recover", "install", "reconfigure", "kv.get", "kv.restore"), OPERATION_MS),
     **dict.fromkeys(("snapshot.save", "snapshot.status", "snapshot.restore"), OPERATION_MS),
     **dict.fromkeys(("snapshot.list", "snapshot.verify", "repair", "repair.pause"), OPERATION_MS),
 }

@@ -15,10 +15,10 @@ from conclave.cluster.management.params import Slow
 from conclave.cluster.model.document import CLIENT, ActionsDocument, Refusal, StatusDocument
 from conclave.cluster.model.errors import ClusterError
 from conclave.cluster.model.external import check_may_drill, check_may_write
-from conclave.cluster.model.recovery import command_for
 from conclave.cluster.model.state import DOWN, LIVE, State
 from conclave.cluster.process.process import Process
 from conclave.cluster.supervisor.table import Node
+from conclave.wording import command_for
 
 RUNNING: Final = frozenset({State.RUNNING})
 STATES: Final[Mapping[str, Collection[State]]] = {

@@ -17,7 +17,7 @@ from conclave.cluster.model.external import PROCEDURES, Kind
 from conclave.cluster.model.machine_plan import MachinePlan
 from conclave.cluster.model.params import Params
 from conclave.cluster.model.reconfigured import Reconfigured
-from conclave.cluster.model.restored_keys import RestoredKeys, RevisionAt
+from conclave.cluster.model.restored_keys import PastKeys, RestoredKeys, RevisionAt
 from conclave.cluster.operations import params as data
 
 
@@ -81,6 +81,7 @@ SECTIONS: Mapping[str, Mapping[str, Method]] = {
         "snapshot.verify": Method(ALL, data.VerifySnapshots, backup.Verification),
         "snapshot.flush": Method(ALL, data.FlushChanges, "saved"),
         "snapshot.restore": Method(REPAIRS, data.RestoreSnapshot, backup.RestoredSnapshot),
+        "kv.get": Method(ALL, data.ReadKeys, PastKeys),
         "kv.restore": Method(MAINTENANCE, data.RestoreKeys, RestoredKeys),
         "kv.revision": Method(ALL, data.FindRevision, RevisionAt),
         "save": Method(LOCAL, params.Save, "name ms"),

@@ -23,8 +23,9 @@ class Cause(TypedDict):
     evidence: dict[str, float]
     """The evidence in numbers. Each name ends with its unit."""
     details: dict[str, Any]
-    """What is known of `link`, `kind`, `request`, `client`, `prefix`, `prefixes`, `processes`,
-    `exit`, `code`, `candidates` and `successor`, a follower that would lead better."""
+    """What is known of `link`, `kind`, `request`, `client`, `prefix`, `prefixes`, `history`,
+    `origins`, `processes`, `exit`, `code`, `candidates` and `successor`, a follower that would
+    lead better."""
     next: str
     """The next step. For `undecided`, it says what would decide."""
 

@@ -112,8 +112,3 @@ def has_done(earlier: Replaced, sha256: str, bump: Bump) -> bool:
     jump = (earlier["bumped_to"] or earlier["revision"]) - earlier["revision"]
     jump_min = 1 if bump == "auto" else bump
     return earlier["sha256"] == sha256 and (jump >= jump_min if jump_min else jump == 0)
-
-
-def command_for(cluster: str, words: str) -> str:
-    """A command line for a hint. Without the name, it could reach another cluster."""
-    return f"conclave {words}" if cluster == "default" else f"conclave {words} -c {cluster}"

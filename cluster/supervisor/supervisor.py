@@ -30,7 +30,6 @@ from conclave.cluster.host.installation import OWN
 from conclave.cluster.host.refusal import limit_behind, with_limit
 from conclave.cluster.model.document import Exit, HealthDocument
 from conclave.cluster.model.errors import Conflict, WaitTimeout
-from conclave.cluster.model.recovery import command_for
 from conclave.cluster.model.state import State
 from conclave.cluster.process.process import Processes, exit_document
 from conclave.cluster.process.restart_policy import Decision, decide
@@ -45,6 +44,7 @@ from conclave.cluster.supervisor.memory import MemoryKills
 from conclave.cluster.supervisor.readiness import Probe, Readiness
 from conclave.cluster.supervisor.table import Node, Table
 from conclave.node.faults.schema import DOWN
+from conclave.wording import command_for
 
 TICK_S = 0.05
 QUIET_TICK_S = 1.0

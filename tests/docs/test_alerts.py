@@ -74,6 +74,7 @@ CASES: dict[str, tuple[dict[str, str], list[str]]] = {
     "full": ({"etcd_mvcc_db_total_size_in_bytes": "95x240"}, ["StoreFull"]),
     "near the quota": ({'conclave_node_database_size_bytes{node="n3"}': "85x240"}, ["QuotaNear"]),
     "mixed": ({'conclave_health_warning{code="mixed-versions"}': "1x240"}, ["MixedVersions"]),
+    "stuck": ({'conclave_health_warning{code="repair-abandoned"}': "1x240"}, ["RepairAbandoned"]),
     "corrupt": ({"conclave_state_mismatches_total": "0x230 1x10"}, ["StateDiffers"]),
     "old fault": ({'conclave_fault_active{kind="link"}': "1x240"}, ["FaultForgotten"]),
 }

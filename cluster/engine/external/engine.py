@@ -43,7 +43,7 @@ if TYPE_CHECKING:
 WITH_TOKEN: Final = frozenset(
     {"token", "kv.restore", "snapshot.save", "compact", "alarm.list", "alarm.disarm"}
     | {"backup", "defrag", "transfer", "restart", "replace", "diagnose"}
-    | {"plan", "recover", "snapshot.restore"}
+    | {"plan", "recover", "snapshot.restore", "kv.get"}
 )
 CHECK_EVERY_S: Final = 30.0
 """Between commands, the dashboard needs the token, and the health a rejected password."""

@@ -19,7 +19,7 @@ from conclave.cluster.management.data.caches import restart_caches
 from conclave.cluster.management.data.placement import Placement
 from conclave.cluster.model.document import Operation
 from conclave.cluster.model.errors import BadRequest, ClusterError, StartFailed, WaitTimeout
-from conclave.cluster.model.recovery import Replaced, command_for
+from conclave.cluster.model.recovery import Replaced
 from conclave.cluster.model.state import State
 from conclave.cluster.operations.reconciliation import Unfinished
 from conclave.cluster.operations.stores import intent, scratch
@@ -29,6 +29,7 @@ from conclave.cluster.operations.turns import Turns
 from conclave.cluster.settings.config import ClusterPaths
 from conclave.cluster.supervisor.health import obstacles
 from conclave.progress import report
+from conclave.wording import command_for
 
 HEALTHY_MS: Final = 5_000
 """Time for the last nodes to connect. The operation has succeeded without them."""

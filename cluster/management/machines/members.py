@@ -29,10 +29,10 @@ from conclave.cluster.management.machines.starts import Starts
 from conclave.cluster.management.members.steps import STARTS_MAX, Steps
 from conclave.cluster.management.members.transfers import Transfers
 from conclave.cluster.model.errors import ClusterError, Degraded, StartFailed
-from conclave.cluster.model.recovery import command_for
 from conclave.cluster.operations.members.next_step import Actual, Progress
 from conclave.cluster.operations.stores.aside import place_name
 from conclave.cluster.supervisor.supervisor import Supervisor
+from conclave.wording import command_for
 
 REMOVED: Final = -1
 """Stands for the ID of a removed member whose process may still run."""

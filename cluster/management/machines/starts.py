@@ -17,12 +17,11 @@ from conclave.cluster.management.members.requests import Requests
 from conclave.cluster.management.members.upgrade import check_member
 from conclave.cluster.management.params import Start
 from conclave.cluster.model.errors import Conflict, StartFailed, WaitTimeout
-from conclave.cluster.model.recovery import command_for
 from conclave.cluster.operations.turns import Turns
 from conclave.cluster.supervisor.supervisor import OUTSIDE_START_MS
 from conclave.cluster.supervisor.table import Node
 from conclave.progress import report
-from conclave.wording import listed
+from conclave.wording import command_for, listed
 
 PROBE_MS: Final = 1_000
 """Time between two looks at the machine. Each may cost a login."""

@@ -28,12 +28,13 @@ from conclave.cluster.management.machines.checks import check_machine, check_spa
 from conclave.cluster.management.machines.starts import Starts
 from conclave.cluster.management.registry import NodeRegistry
 from conclave.cluster.model.errors import ClusterError, Unsafe
-from conclave.cluster.model.recovery import Replaced, command_for
+from conclave.cluster.model.recovery import Replaced
 from conclave.cluster.operations.stores import intent
 from conclave.cluster.operations.stores.intent import Intent
 from conclave.cluster.operations.stores.next_step import Actual
 from conclave.cluster.settings.config import ClusterPaths, Identity
 from conclave.cluster.supervisor.supervisor import Supervisor
+from conclave.wording import command_for
 
 T = TypeVar("T")
 

@@ -20,10 +20,10 @@ from conclave.cluster.management.params import Health, PauseRepairs, Repair
 from conclave.cluster.model.document import HealthWarning
 from conclave.cluster.model.errors import ClusterError, Conflict
 from conclave.cluster.model.params import Params
-from conclave.cluster.model.recovery import command_for
 from conclave.cluster.operations.access import Access as JobAccess
 from conclave.cluster.operations.turns import Turns
 from conclave.cluster.settings.config import ClusterPaths
+from conclave.wording import command_for
 
 if TYPE_CHECKING:
     from conclave.cluster.engine.comparer import Comparer

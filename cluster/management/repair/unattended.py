@@ -29,9 +29,9 @@ from conclave.cluster.management.repair.performer import Performer, batch_of
 from conclave.cluster.management.repair.survey import Look, Survey
 from conclave.cluster.model.document import HealthWarning
 from conclave.cluster.model.errors import ClusterError
-from conclave.cluster.model.recovery import command_for
 from conclave.cluster.model.repair import AutoRepairDocument
 from conclave.cluster.supervisor.supervisor import Supervisor
+from conclave.wording import command_for
 
 GLANCE_S: Final = 1.0
 WAIT_S: Final = 3.0

@@ -16,10 +16,10 @@ from typing import Final
 from conclave.cluster.directories.missing import unused_name
 from conclave.cluster.host.ownership import inner_folder
 from conclave.cluster.model.document import StatusDocument
-from conclave.cluster.model.recovery import command_for
 from conclave.cluster.operations.stores import aside
 from conclave.cluster.operations.stores.scratch import Scratch
 from conclave.cluster.settings.config import ClusterPaths
+from conclave.wording import command_for
 
 RESCUED: Final = "rescued"
 DELETED: Final = " (deleted)"

@@ -15,7 +15,6 @@ from conclave.cluster.host.accounts import is_trusted
 from conclave.cluster.model.document import NodeDocument, StatusDocument
 from conclave.cluster.model.errors import BadRequest, Conflict
 from conclave.cluster.model.names import node_number
-from conclave.cluster.model.recovery import command_for
 from conclave.cluster.operations.stores.readings import Readings
 from conclave.cluster.operations.stores.scratch import disk_refusal
 from conclave.cluster.operations.stores.survivor import NewestBackup
@@ -24,6 +23,7 @@ from conclave.cluster.settings.config import ClusterPaths, load
 from conclave.node.client.etcd_client import EtcdClient
 from conclave.node.errors import ConfigError
 from conclave.store.errors import StoreError
+from conclave.wording import command_for
 
 
 class Site:

@@ -12,10 +12,11 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from conclave.cluster.engine.stores.interface import Contents
-from conclave.cluster.model.recovery import NodeData, RecoveryPlan, command_for
+from conclave.cluster.model.recovery import NodeData, RecoveryPlan
 from conclave.cluster.model.state import LIVE, State
 from conclave.cluster.operations.stores.agreement import disputes, is_unchecked
 from conclave.cluster.operations.stores.aside import TakenDisks, restore_command
+from conclave.wording import command_for
 
 READABLE: Final = frozenset({"intact", "unverified", "corrupt"})
 VOTING: Final = frozenset({"intact", "corrupt", "empty"})

@@ -17,4 +17,4 @@ def test_error_of_the_disk_leads_to_its_repair_and_a_start(number):
 
 @pytest.mark.parametrize("error", [OSError(errno.EMFILE, ""), ValueError()])
 def test_other_error_leads_to_the_log(error):
-    assert cause_of(exit_code_after(error), "n2").hint == "conclave logs n2"
+    assert cause_of(exit_code_after(error), "n2").hint.endswith("conclave logs n2")

@@ -16,7 +16,9 @@ from conclave.cluster.model import (
     diagnosis,
     document,
     errors,
+    machine_plan,
     recovery,
+    repair,
     restored_keys,
 )
 from conclave.cluster.model.external import Kind
@@ -24,6 +26,9 @@ from conclave.cluster.model.service_settings import settings as service_settings
 from tests.generators.reference.json_type import json_type
 from tests.generators.reference.markdown import code, field_texts, summary, table
 
+MODULES = (backup, diagnosis, document, machine_plan, recovery, repair, restored_keys)
+MODULES += (service_settings,)
+"""Those with documents."""
 HEAD = """\
 # Management socket
 
@@ -126,6 +131,9 @@ EVENTS: Mapping[str, str] = {
     "member.differs, member.agrees": "a real etcd's member begins or ceases to differ",
     "change.finished, change.cancelled": "the `command` add, remove, replace or reconfigure is "
     "complete, or has ended without an effect",
+    "repair.started, repair.finished, repair.failed, repair.abandoned": "a "
+    "[step of a repair](repairs.md#events)",
+    "repair.paused, repair.resumed": "`--auto-repair` is paused, or acts again",
     "fault.set, fault.hit, fault.cleared, fault.expired": "`fault` is its ID",
     "service.starting, service.spawned, service.ready": "a service starts",
     "service.unavailable, service.available": "its probe detects the start or end of an outage",
@@ -323,8 +331,7 @@ def reachable() -> list[type]:
 def documents_in(hint: Any) -> Iterator[type]:
     """The documents that an annotation names."""
     if isinstance(hint, type) and get_origin(hint) is None:
-        modules = (backup, diagnosis, document, recovery, restored_keys, service_settings)
-        if hint.__module__.startswith(tuple(each.__name__ for each in modules)):
+        if hint.__module__.startswith(tuple(each.__name__ for each in MODULES)):
             yield hint
         return
     for each in get_args(hint):

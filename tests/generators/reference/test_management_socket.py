@@ -49,6 +49,9 @@ CALLS: list[tuple[str, dict[str, Any]]] = [
     ("kill", {"nodes": ["n2"]}),
     ("wait", {"condition": "leader"}),
     ("transfer", {"to": "leader"}),
+    ("repair", {"dry_run": True}),
+    ("repair.pause", {}),
+    ("repair.resume", {}),
     ("promote", {"nodes": ["n1"]}),
     ("remove", {"nodes": ["paused"]}),
     ("replace", {"nodes": ["paused"]}),
@@ -67,6 +70,7 @@ CALLS: list[tuple[str, dict[str, Any]]] = [
 ]
 """A tour of all methods, except those that need real members, and `down`, which is the last."""
 REAL_ONLY = {"add", "defrag", "save", "restore", "recover", "install", "compact", "reconfigure"}
+REAL_ONLY |= {"plan"}
 REAL_ONLY |= {name for name in METHODS if name.startswith(("snapshot.", "alarm.", "kv."))}
 
 

@@ -31,7 +31,7 @@ SAME = ("start", "stop", "restart", "kill", "pause", "resume", "transfer", "defr
 SAME += ("promote", "remove", "replace", "partition", "link", "slow", "failpoint", "heal", "faults")
 SAME += ("down", "status", "health", "wait", "history", "logs", "recover", "compact", "diagnose")
 COMMANDS = {
-    **{name: (name, f"Cluster.{name}") for name in SAME},
+    **{name: (name, f"Cluster.{name}") for name in (*SAME, "repair")},
     "up": (NO_SUPERVISOR, "Cluster.up"),
     "connect": (NO_SUPERVISOR, Why("it is a step of the set-up; Cluster(NAME) then uses the name")),
     "run": (OF_THE_CALLER, "Cluster.up"),

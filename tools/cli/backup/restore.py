@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from conclave.cluster.directories.known_clusters import describe
 from conclave.cluster.model.backup import LATEST, RestoredSnapshot, is_s3
 from conclave.cluster.model.errors import BadRequest, NoCluster
-from conclave.cluster.model.recovery import command_for, has_done
+from conclave.cluster.model.recovery import has_done
 from conclave.cluster.operations.backups.catalogue import directory_of
 from conclave.cluster.operations.entry import Operations
 from conclave.cluster.operations.params import EXCLUSIVE_BUMP, RestoreSnapshot
@@ -27,6 +27,7 @@ from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import QUIET, Session
 from conclave.tools.own_program import conclave_command
 from conclave.tools.terminal.view.backup_view import state_text
+from conclave.wording import command_for
 
 SCHEMA = "conclave/snapshot.restore.v1"
 GOES_ON = (

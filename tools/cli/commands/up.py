@@ -17,7 +17,6 @@ from conclave.cluster.host import exit_message, systemd
 from conclave.cluster.model.backup import BackupState
 from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.model.hints import NOSPACE, for_cluster
-from conclave.cluster.model.recovery import command_for
 from conclave.cluster.settings.config import OF_BACKUPS, ClusterConfig, paths_of
 from conclave.progress import also_listening
 from conclave.tools.cli.framework.chosen_cluster import created_name
@@ -37,6 +36,7 @@ from conclave.tools.settings.cluster_options.config import (
 )
 from conclave.tools.terminal.view.backup_view import state_text
 from conclave.tools.terminal.view.health_view import alarm_hint
+from conclave.wording import command_for
 
 ROLLING = click.Option(
     ["--rolling"],

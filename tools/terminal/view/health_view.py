@@ -6,10 +6,9 @@ from collections.abc import Mapping, Sequence
 from itertools import groupby
 from typing import TYPE_CHECKING
 
-from conclave.cluster.model.recovery import command_for
 from conclave.tools.terminal.view.colour import PLAIN, Paint
 from conclave.tools.terminal.view.table import printable
-from conclave.wording import noun_for
+from conclave.wording import command_for, noun_for
 
 if TYPE_CHECKING:
     from conclave.cluster.model.document import HealthDocument, HealthReason, HealthWarning, Quorum
