@@ -191,7 +191,8 @@ blind-test: compile
 ## repair-test: Check --auto-repair on 100 real faults [SEEDS FIRST BEYOND HEALTHY]
 repair-test: compile etcd
 	$(MODULE) tests.repairs --etcd $(SLOW_ETCD) --jobs $(JOBS) $(SEED:%=--seed %) \
-		$(SEEDS:%=--seeds %) $(FIRST:%=--first %) $(BEYOND:%=--beyond) $(HEALTHY:%=--healthy %)
+		$(SEEDS:%=--seeds %) $(FIRST:%=--first %) \
+		$(BEYOND:%=--beyond) $(HEALTHY:%=--healthy %)
 
 ## fuzz: Give each decoder random input [TARGET SECONDS]
 fuzz: .venv/installed

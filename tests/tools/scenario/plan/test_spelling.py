@@ -86,5 +86,6 @@ def test_step_accepts_every_option_of_its_command(name: str) -> None:
 
     lacking = options - {*fields_of(STEP_TYPES[name]), *spellings_of(STEP_TYPES[name])}
     lacking -= {"user"}  # the supervisor keeps the login, so that no report has the password
+    lacking -= {"dry-run", "yes"}  # a drill asks no questions
 
     assert lacking == ({"fault"} if name == "heal" else set())  # a file cannot know a fault's ID
