@@ -22,6 +22,7 @@ LISTED_BYTES_MAX: Final = 1_000
 """The keys that a report names, for each outcome."""
 REPORT_KEYS: Final = 1_024
 Keys = Iterable[kv_pb2.KeyValue]
+_State = kv_pb2.KeyValue | None
 
 
 class Write(msgspec.Struct, frozen=True, array_like=True, gc=False):
@@ -161,6 +162,7 @@ class Plan:
         *,
         delete_extras: bool,
         is_alive: Callable[[int], bool],
+        is_alike: Callable[[bytes, bytes], bool],
         review: Callable[[Write, kv_pb2.KeyValue | None], None],
     ) -> None:
         """Fill the plan.
@@ -168,15 +170,18 @@ class Plan:
         Args:
             until: the keys at a revision after which changes must stay; None = there is none.
             is_alive: whether the cluster has a lease of `wanted`.
+            is_alike: whether a change of a value after `until` does not count.
             review: gets each write, and the state that it replaces.
         """
-        for number, (key, old, now, is_newer) in enumerate(_states(wanted, present, until)):
+        for number, (key, old, before, now) in enumerate(_states(wanted, present, until)):
             if number % REPORT_KEYS == 0:
                 progress.report("comparing the keys", number)
             if is_same(old, now):
                 if now is not None:
                     self.left_out.add("unchanged", key)
-            elif is_newer:
+            elif _mod_revision(before) != _mod_revision(now) and not (
+                before and now and is_alike(before.value, now.value)
+            ):
                 self.left_out.add("newer", key)
             elif old is None and not delete_extras:
                 self.left_out.add("extras", key)
@@ -191,15 +196,15 @@ class Plan:
 
 def _states(
     wanted: Keys, present: Keys, until: Keys | None
-) -> Iterator[tuple[bytes, kv_pb2.KeyValue | None, kv_pb2.KeyValue | None, bool]]:
-    """Yield each key, its wanted and its present state, and whether it changed after `until`."""
+) -> Iterator[tuple[bytes, _State, _State, _State]]:
+    """Yield each key with its wanted state, that at `until`, and the present one."""
     if until is None:
         for key, old, now in paired(wanted, present):
-            yield key, old, now, False
+            yield key, old, now, now
         return
     for key, pair, now in paired(map(_Pair._make, paired(wanted, until)), present):
         old, before = (None, None) if pair is None else (pair.wanted, pair.before)
-        yield key, old, now, _mod_revision(before) != _mod_revision(now)
+        yield key, old, before, now
 
 
 def _mod_revision(pair: kv_pb2.KeyValue | None) -> int:

@@ -40,7 +40,7 @@ from conclave.cluster.model.restored_keys import (
 from conclave.cluster.operations.backups.state import State
 from conclave.cluster.operations.keys import backup_choice
 from conclave.cluster.operations.keys.objects import deletion, order
-from conclave.cluster.operations.keys.objects.fields import changed_fields, is_object
+from conclave.cluster.operations.keys.objects.fields import changed_fields, is_object, is_reconciled
 from conclave.cluster.operations.keys.objects.namespace import NamespaceReview
 from conclave.cluster.operations.keys.objects.review import NAMED_MAX, Review
 from conclave.cluster.operations.keys.plan import Keys, Plan, Tally, Write, key_of, listed
@@ -153,6 +153,7 @@ class KeyRestore:
                 present(request.until) if request.until else None,
                 delete_extras=request.delete_extras,
                 is_alive=is_alive,
+                is_alike=is_reconciled if namespace else lambda *_: False,
                 review=review.note,
             )
         except Compacted as error:
@@ -305,16 +306,16 @@ class KeyRestore:
                     progress.report("writing the keys", self._done.counts.total(), total)
                 if namespace and not namespace.exists:
                     pause_s = order.pause_s(self._done.counts.total() - before)
-            is_gone = bool(namespace and total and self._look_again(namespace))
+            lost = self._look_again(namespace) if namespace and total else None
         except (ClientError, ClusterError) as error:
             raise self._stopped_by(error) from error
         except (KeyboardInterrupt, SystemExit) as interruption:
             add_response(interruption, {"error": self._interrupted().document()})
             raise
         report = self.report()
-        if is_gone:
-            text = f"namespace {self._request.namespace} was restored, and is being deleted again"
-            hint = "stop the program that deletes it, then run the command again"
+        if lost:
+            text = f"{lost} was restored, and is being deleted again"
+            hint = f"stop the program that deletes it, then {self._request.command()}"
             raise PartlyDone(text, hint=hint, data={**report})
         if report["conflicts"]:
             text = f"{counted(report['conflicts'], 'key')} changed after the plan was made"
@@ -331,19 +332,21 @@ class KeyRestore:
             raise PartlyDone(text, hint=hint, data={**report})
         return report
 
-    def _look_again(self, namespace: NamespaceReview) -> bool:
-        """Warn of the objects that Kubernetes deletes at once. True = the Namespace is one."""
+    def _look_again(self, namespace: NamespaceReview) -> str | None:
+        """Warn of the objects that Kubernetes deletes at once, and name one that is a loss."""
         _wait(LOOK_AGAIN_S)
         try:
             gone = namespace.deleted_again(self._plan.writes)
         except ClientError as error:
             self._warnings.append(f"the restored objects could not be read again: {error}")
-            return False
+            return None
         if gone:
             names = ", ".join(_name(listed("deleted", key)) for key in gone[:NAMED_MAX])
             count = counted(len(gone), "restored object")
             self._warnings.append(f"Kubernetes has deleted {count} again, such as {names}")
-        return self._request.range[0] in gone
+        if self._request.range[0] in gone:
+            return f"namespace {self._request.namespace}"
+        return next((_name(listed("deleted", e)) for e in gone if namespace.is_missed(e)), None)
 
     def completion(self) -> str:
         """The command that sends the rest of this plan, and keeps the changes since."""
@@ -397,6 +400,8 @@ class KeyRestore:
         counts = own.counts + plan.left_out.counts
         unknown = len(writer.unknown) if writer else 0
         transactions = writer.transactions if writer else self._transactions
+        written = {key_of(each) for each in own.listed if each["outcome"] == "changed"}
+        planned = {key: e for e in plan.to_write.listed if (key := key_of(e)) in written}
         report: dict[str, object] = {
             "dry_run": writer is None,
             "source_revision": self._source_revision,
@@ -405,7 +410,7 @@ class KeyRestore:
             **{str(outcome): counts[outcome] for outcome in OUTCOMES},
             "unknown": unknown,
             "remaining": plan.to_write.counts.total() - own.counts.total() - unknown,
-            "keys": [*own.listed, *plan.left_out.listed],
+            "keys": [*(planned.get(key_of(e), e) for e in own.listed), *plan.left_out.listed],
             "namespace": self._request.namespace or None,
             "kinds": self._kinds,
             "notes": self._notes,

@@ -91,7 +91,12 @@ def plan_lines(plan: RestoredKeys, all_keys: Iterable[ListedKey] | None = None) 
 
 
 def result_lines(report: RestoredKeys, plan: RestoredKeys | None) -> Iterator[str]:
-    """What was written, what has turned out differently from the plan, and the undo."""
+    """What was written, what has turned out differently from the plan, and the undo.
+
+    `plan`: None = none was shown, because the restore has failed in its only call.
+    """
+    if plan is None and report["namespace"]:
+        yield from (*_kind_lines(report), *_skipped(report), *map(printable, report["notes"]))
     done = ", ".join(f"{report[each]} {each}" for each in WRITTEN if report[each])
     written = counted(sum(report[each] for each in WRITTEN), "key")
     yield f"Restored {written} to {source_text(report)}{f': {done}' if done else ''}."

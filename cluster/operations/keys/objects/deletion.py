@@ -86,8 +86,9 @@ def in_cluster(history: History, request: Request, backups: Backups | None) -> D
         )
     if now is not None and _uid(now) == _uid(found[0].state):
         raise Conflict(
-            f"namespace {name} has been restored already",
-            hint=f"{request.command(revision=found[0].last)}  # also takes back the changes since",
+            f"namespace {name} exists again since its deletion, so the state to restore is unclear",
+            hint=f"{request.command(revision=found[0].last)}  # the state before that deletion; it "
+            "takes back the changes since. For a later state, use --at",
         )
     return search.result(*found)
 

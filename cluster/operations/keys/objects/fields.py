@@ -12,6 +12,7 @@ from conclave.cluster.kubernetes.stored import is_encrypted, read_stored
 FIELDS_MAX: Final = 20
 PATH_LENGTH_MAX: Final = 200
 BOOKKEEPING: Final = (("metadata", "managedFields"), ("metadata", "generation"))
+OF_CONTROLLERS: Final = (*BOOKKEEPING, ("metadata", "annotations"), ("metadata", "finalizers"))
 
 
 def is_object(value: bytes) -> bool:
@@ -26,3 +27,11 @@ def changed_fields(present: bytes, wanted: bytes) -> list[str]:
     texts = list(dict.fromkeys(path_text(each)[:PATH_LENGTH_MAX] for each in paths))
     texts = [text.encode(errors="backslashreplace").decode() for text in texts]
     return texts if len(texts) <= FIELDS_MAX else [*texts[:FIELDS_MAX], "…"]
+
+
+def is_reconciled(before: bytes, after: bytes) -> bool:
+    """Whether an object differs only in what its controller writes when it sees the object."""
+    old, new = document_of(before), document_of(after)
+    return bool(old and new) and all(
+        path[:2] in OF_CONTROLLERS or path[0] == "status" for path in differing(old, new)
+    )

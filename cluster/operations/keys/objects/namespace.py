@@ -19,7 +19,7 @@ from conclave.cluster.kubernetes.stored import Owner, Stored, is_encrypted, read
 from conclave.cluster.model.errors import BadRequest, Conflict
 from conclave.cluster.model.restored_keys import KeyOutcome, KindCount
 from conclave.cluster.operations.keys.objects import order, volumes
-from conclave.cluster.operations.keys.objects.owners import Owners
+from conclave.cluster.operations.keys.objects.owners import Owners, account_of
 from conclave.cluster.operations.keys.objects.review import NAMED_MAX, Review, wait_for_namespace
 from conclave.cluster.operations.keys.objects.selection import Selection
 from conclave.cluster.operations.keys.objects.services import NODE_PORTS, with_ports
@@ -68,6 +68,10 @@ class NamespaceReview(Review):
         self._shared = cache(lambda owners: owners)
         self._volumes: dict[bytes, tuple[volumes.Binding, bytes]] = {}
         """Those of the source that belong to the namespace."""
+        self._dependents: dict[bytes, tuple[Stored, bytes]] = {}
+        """The other objects of the cluster that the Namespace owns in the source."""
+        self._accounts: dict[bytes, tuple[str, str]] = {}
+        """For the Secret of a token, the name and the UID of its ServiceAccount."""
         self._source_namespace: bytes | None = None
         self._other_kinds: set[str] = set()
         self._matches = 0
@@ -103,9 +107,10 @@ class NamespaceReview(Review):
     def wanted(self, source: History | Snapshot, revision: int) -> Iterator[kv_pb2.KeyValue]:
         """Yield the keys of the source, and then check that it has the namespace."""
         selection = self._selection
-        for each in selection.keys(source, revision, volumes=True):
-            if each.key.startswith(selection.volumes_prefix):
-                self._note_volume(each)
+        for each in selection.keys(source, revision, of_cluster=True):
+            if not selection.has(each.key):
+                is_volume = each.key.startswith(self._layout.key(VOLUMES, ""))
+                (self._note_volume if is_volume else self._note_dependent)(each)
                 continue
             if each.key == selection.namespace_key:
                 self._source_namespace = each.value
@@ -139,6 +144,12 @@ class NamespaceReview(Review):
         bound = volumes.binding_of(pair.value) if self._name.encode() in pair.value else None
         if bound and bound.namespace == self._name and self._fits(Place(CLAIMS, "", bound.name)):
             self._volumes[pair.key] = bound, pair.value
+
+    def _note_dependent(self, pair: kv_pb2.KeyValue) -> None:
+        stored = read_stored(pair.value) if self._name.encode() in pair.value else None
+        is_owned = stored and ("Namespace", self._name) in ((e.kind, e.name) for e in stored.owners)
+        if stored and is_owned and (place := self._layout.place(pair.key)) and self._fits(place):
+            self._dependents[pair.key] = stored, pair.value
 
     def _check_source(self, revision: int) -> None:
         request, name = self._request, self._name
@@ -199,6 +210,8 @@ class NamespaceReview(Review):
             volume = self._history.get(self._layout.key(VOLUMES, name))
             if volume and (obstacle := volumes.obstacle(wanted.uid, volume.value)):
                 self.refuse(key, *obstacle)
+        elif place.directory == "secrets" and (account := account_of(write.value)):
+            self._accounts[key] = account
 
     def _check_namespace(self, key: bytes, wanted: Stored | None) -> None:
         """`check_present` has done that for all objects."""
@@ -233,7 +246,9 @@ class NamespaceReview(Review):
             raise Conflict(text, hint=omitted.hint)
         if omitted:
             self._warn(f"namespace {self._name} was created again, and keeps its new UID")
+        self._refuse_void_tokens()
         self._add_volumes()
+        self._add_dependents()
         self._add_node_ports()
         hidden = {it.kind for _, it in self._kept() if not it.uid and it.outcome != "deleted"}
         if hidden := hidden - {ALLOCATION}:
@@ -278,11 +293,35 @@ class NamespaceReview(Review):
                     "restore its owner first",
                 )
 
+    def _refuse_void_tokens(self) -> None:
+        """Source: kubernetes pkg/controller/serviceaccount/tokens_controller.go (syncSecret)."""
+        for key, (name, uid) in self._accounts.items():
+            after = self._uid_after(self._layout.key("serviceaccounts", self._name, name))
+            if after is None or (after and uid and after != uid):
+                self.refuse(
+                    key,
+                    f"its ServiceAccount {name} is gone, so Kubernetes would delete the token",
+                    "create the Secret again with kubectl, and give its new token to the clients",
+                )
+
+    def _add_dependents(self) -> None:
+        """The garbage collector has deleted them after the Namespace."""
+        owner = self._selection.namespace_key
+        uid = self._uid_after(owner) if self._dependents else None
+        for key, (stored, value) in self._dependents.items():
+            if any(each.uid == uid for each in stored.owners) and not self._history.get(key):
+                place = self._place(key)
+                self._add(
+                    Write(key, value, 0, 0), place.directory, kind_at(place, stored), stored.uid
+                )
+                self._check(self.additions[-1], stored, None)
+                self._owner_keys[key] = [owner]
+
     def _add_volumes(self) -> None:
         emptied = 0
         for key, (bound, value) in self._volumes.items():
             claim, stored = self._layout.key(CLAIMS, self._name, bound.name), read_stored(value)
-            if not stored or self._claim_uid(claim) != bound.uid or self._history.get(key):
+            if not stored or self._uid_after(claim) != bound.uid or self._history.get(key):
                 continue
             self._add(Write(key, value, 0, 0), VOLUMES, stored.kind, stored.uid)
             self._check(self.additions[-1], stored, None)
@@ -296,12 +335,13 @@ class NamespaceReview(Review):
                 "because of the reclaim policy; restore it from a backup of the storage"
             )
 
-    def _claim_uid(self, key: bytes) -> str | None:
-        """That of the claim after the restore. An interrupted restore may have written it."""
+    def _uid_after(self, key: bytes) -> str | None:
+        """That of an object after the restore; None = there is none, "" = it is encrypted."""
         if key in self._objects and key not in self.omissions:
             return self._objects[key].uid
-        found = self._history.get(key)
-        return stored.uid if found and (stored := read_stored(found.value)) else None
+        if not (found := self._history.get(key)):
+            return None
+        return stored.uid if (stored := read_stored(found.value)) else ""
 
     def _add_node_ports(self) -> None:
         services = (each for key, each in self._services.items() if key not in self.omissions)
@@ -374,6 +414,15 @@ class NamespaceReview(Review):
             if each.key in keys and not ((it := read_stored(each.value)) and it.deleted_s):
                 keys.remove(each.key)
         return sorted(keys)
+
+    def is_missed(self, key: bytes) -> bool:
+        """Whether the deletion of a restored object is surely a loss.
+
+        Controllers replace what they own, and a finished Job may have outlived its TTL.
+        """
+        found = self._objects[key]
+        is_transient = found.directory in (*AUTOMATIC_DIRECTORIES, "jobs")
+        return bool(found.uid) and not (found.owners or is_transient)
 
 
 def _has_expired(lease: bytes) -> bool:

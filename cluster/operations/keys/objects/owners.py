@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from functools import cache, cached_property
+from typing import Final
 
 from conclave.cluster.kubernetes.built_in import GROUPS
 from conclave.cluster.kubernetes.document import document_of, field_at
@@ -16,6 +17,8 @@ from conclave.cluster.kubernetes.layout import (
 from conclave.cluster.kubernetes.stored import Owner, read_stored
 from conclave.cluster.operations.keys.sources import History
 from conclave.node.machine.interval import prefix_range
+
+ACCOUNT_TYPE: Final = "kubernetes.io/service-account-token"
 
 
 class Owners:
@@ -79,3 +82,17 @@ class Owners:
             plural, _, group = key[len(prefix) :].decode(errors="replace").partition(".")
             found.setdefault(group, []).append(plural)
         return found
+
+
+def account_of(secret: bytes) -> tuple[str, str] | None:
+    """The name and the UID of the ServiceAccount whose token a Secret has; None = it has none."""
+    if (
+        ACCOUNT_TYPE.encode() not in secret
+        or field_at(found := document_of(secret), "type") != ACCOUNT_TYPE
+    ):
+        return None
+    annotations = field_at(found, "metadata", "annotations")
+    name, uid = (
+        field_at(annotations, f"kubernetes.io/service-account.{e}") for e in ("name", "uid")
+    )
+    return str(name or ""), str(uid or "")

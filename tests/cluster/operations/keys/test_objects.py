@@ -42,6 +42,7 @@ FAMILY = [
     built_in("ReplicaSet", "shop", "web-1", owner=("Deployment", "web")),
     built_in("Pod", "shop", "web-1-a", owner=("ReplicaSet", "web-1")),
 ]
+TOKEN = "kubernetes.io/service-account-token"
 CLAIM, VOLUME = claim("shop", "data", "pv-1"), volume("pv-1", "shop", "data")
 
 
@@ -213,7 +214,7 @@ def test_repetition_completes_a_restore_and_never_takes_back_later_changes(store
     store.write(CLAIM)  # all that an interrupted restore has written
 
     assert store.restore()["created"] == 3
-    with pytest.raises(Conflict, match="restored already") as refusal:
+    with pytest.raises(Conflict, match="exists again") as refusal:
         store.restore()
     assert f"--rev {revision} " in refusal.value.hint
 
@@ -430,6 +431,61 @@ def test_namespace_that_is_deleted_again_at_once_is_a_failure(store, monkeypatch
     assert any("deleted 2 restored objects" in each for each in failure.value.data["warnings"])
 
 
+def test_object_that_is_deleted_again_is_a_failure_unless_its_owner_replaces_it(store, monkeypatch):
+    store.write(DEFINITION)
+    revision = store.lose(PRICES, *FAMILY)
+    monkeypatch.setattr(restore, "_wait", lambda _: store.remove(FAMILY[-1]))
+    assert "deleted 1 restored object" in store.restore()["warnings"][-1]
+
+    store.remove(PRICES)
+    monkeypatch.setattr(restore, "_wait", lambda _: store.remove(PRICES))
+    with pytest.raises(PartlyDone, match="configmaps/shop/prices was restored, and is being"):
+        store.restore(revision=revision)
+
+
+def test_token_of_a_service_account_that_was_created_again_is_refused(store):
+    account = built_in("ServiceAccount", "shop", "default")
+    named = {"name": "default", "uid": "uid-ServiceAccount-default"}
+    annotations = {f"kubernetes.io/service-account.{name}": it for name, it in named.items()}
+    metadata = {"name": "token", "namespace": "shop", "uid": "t", "annotations": annotations}
+    secret = {"apiVersion": "v1", "kind": "Secret", "type": TOKEN, "metadata": metadata}
+    token = b"/registry/secrets/shop/token", json.dumps(secret).encode()
+    revision = store.lose(account, token, PRICES)
+    assert store.restore()["created"] == 4
+
+    store.remove(token)
+    store.write(built_in("ServiceAccount", "shop", "default", uid="new"))
+
+    assert "ServiceAccount" in store.refusals(revision=revision)[token[0]]
+
+
+@pytest.mark.parametrize("has_file", [False, True])
+def test_objects_of_the_cluster_that_the_namespace_owns_return_after_it(store, tmp_path, has_file):
+    owned = built_in("ClusterRole", "", "reader", owner=("Namespace", "shop"))
+    foreign = built_in("ClusterRole", "", "other", owner=("Namespace", "shop-2"))
+    store.lose(PRICES, owned, foreign)
+    (file := tmp_path / "a.db").write_bytes(b"".join(store.snapshot()))
+
+    store.restore(snapshot=str(file) if has_file else None)
+
+    assert store.values() == dict([SHOP, PRICES, owned])
+    assert is_rising(store.revisions(PRICES, SHOP, owned))
+
+
+def test_undo_keeps_the_later_changes_of_users_and_not_those_of_controllers(store):
+    def deployment(name, replicas, ready):
+        fields = {2: encode({1: replicas}), 3: encode({2: ready})}
+        return built_in("Deployment", "shop", name, spec=fields)
+
+    before = store.write(SHOP)
+    until = store.write(deployment("a", 1, 0), deployment("b", 1, 0))
+    store.write(deployment("a", 1, 1), scaled := deployment("b", 2, 0))
+
+    report = store.restore(revision=before, until=until, delete_extras=True)
+
+    assert (store.values(), report["newer"]) == (dict([SHOP, scaled]), 1)
+
+
 def test_plan_names_the_changed_fields_and_no_value(store, tmp_path):
     def objects(password):
         applied = "kubectl.kubernetes.io/last-applied-configuration", f'{{"password":"{password}"}}'
@@ -455,6 +511,7 @@ def test_plan_names_the_changed_fields_and_no_value(store, tmp_path):
     ]
     shown = json.dumps(plan), *plan_lines(plan), (tmp_path / "keys").read_text()
     assert not any("hunter" in each for each in shown)
+    assert store.restore(revision=revision)["keys"] == plan["keys"]
 
 
 @pytest.mark.parametrize(
