@@ -21,7 +21,7 @@ from typing import Final
 
 import msgspec
 
-from conclave.cluster.diagnosis.steps.etcd_crash import LOG_LINES, store_fault
+from conclave.cluster.diagnosis.steps.etcd_crash import CRASH_LINES, store_fault
 from conclave.cluster.engine.binary import find_etcd, flags_of
 from conclave.cluster.engine.child_main import MemberOrder, RelayOrder
 from conclave.cluster.engine.command import MemberAddress, check_timeouts, chosen_flags, command
@@ -236,7 +236,7 @@ class EtcdEngine(Engine):
         )
 
     def store_fault(self, node: Node) -> str:
-        return store_fault(last_lines(self._paths.log(node.name), LOG_LINES))
+        return store_fault(last_lines(self._paths.log(node.name), CRASH_LINES))
 
     def peer_url(self, name: str) -> str:
         """The relay's port for a member. It never changes."""

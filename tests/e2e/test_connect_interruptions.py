@@ -74,6 +74,20 @@ def test_replace_is_completed(etcd, home, step):
     await_health(home, "healthy")
 
 
+@LONG
+def test_repeated_replace_joins_the_one_that_goes_on(etcd, home):
+    etcd.connect(home)
+    (etcd.folder / "a" / "hook").write_text('[ "$1" != start ] || sleep 2')
+    client = home.client("prod")
+    with home.start("replace", "a", "--yes") as first:
+        await_step(client, client.status(), "added")
+        first.kill()
+
+    assert client.replace(["a"])["done"] == ["a"]
+
+    assert len([*etcd.data_dir("a").glob("set-aside/*")]) == 1
+
+
 def await_step(client, status, step):
     if step == "recorded":
         path = f"{status['directory']}/saved/.changes.json"

@@ -30,7 +30,7 @@ def test_member_is_started_and_replaced_after_a_plan(etcd, home):
 
     etcd.lose_disk("a")
     refused = home("start", "a", "--yes")
-    assert "its data is gone" in refused.stderr
+    assert "the data of a is gone" in refused.stderr
     assert "conclave replace a" in refused.stderr
     assert f"member remove {ids['a']:x}" in home.done("replace", "a", "--dry-run")
     assert (etcd.member_ids(), etcd.data_dir("a").exists()) == (ids, False)
@@ -61,6 +61,16 @@ def test_damaged_store_fails_the_start_and_is_set_aside(etcd, home):
     (old,) = etcd.data_dir("c").glob("set-aside/replace-*/member/snap/db")
     assert old.read_bytes().startswith(b"damaged")
     assert not database.read_bytes().startswith(b"damaged")
+
+
+@pytest.mark.long
+def test_failed_start_says_that_the_log_is_cut_before_the_crash(etcd, home):
+    stack = r"printf 'main.main()\n\t/src/main.go:31 +0x25\n'"
+    etcd.connect(home, changes={"c": {"logs": stack, "start": "exit 0", "start_timeout": "1s"}})
+    etcd.run("c", "kill")
+
+    assert "let 'logs' print 600 lines" in home("start", "c", "--yes").stderr
+    assert "conclave repair" in home("restart", "c", "--rolling").stderr
 
 
 @pytest.mark.long

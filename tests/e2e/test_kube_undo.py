@@ -1,6 +1,7 @@
 """`kv restore` brings deleted objects back under a running control plane."""
 
 import json
+import os
 import subprocess
 import time
 from base64 import b64encode
@@ -200,7 +201,7 @@ def test_encrypted_secret_returns_and_a_control_plane_needs_its_key(fresh, tmp_p
         (file := tmp_path / f"{secret.hex()}.json").write_text(
             json.dumps(content | {"resources": resources})
         )
-        return "--", f"--encryption-provider-config={file}"
+        return "--", f"--encryption-provider-config={os.path.relpath(file, cluster.home.directory)}"
 
     cluster = fresh(1)
     with ControlPlane(cluster, *configuration(b"a")) as plane:

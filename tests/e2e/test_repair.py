@@ -212,3 +212,8 @@ def test_connected_cluster_is_repaired_only_with_the_permission(home, tmp_path):
 
         assert [each["id"] for each in result["performed"]] == ["start b", "replace a"]
         assert (result["health"]["state"], etcd.keys("a")) == ("healthy", keys)
+
+        etcd.lose_disk("a", "b")
+        time.sleep(3)  # the survivor gives up the leadership
+        steps = home.client("prod").repair(dry_run=True)["steps"]
+        assert [each["action"] for each in steps] == ["recover"]

@@ -6,7 +6,7 @@ import re
 from collections.abc import Sequence
 from typing import Final
 
-LOG_LINES: Final = 600
+CRASH_LINES: Final = 600
 """After a fault in a memory map, etcd prints the stacks of all goroutines."""
 AT_WORK: Final = re.compile(r'"level":"(?:debug|info|warn|error)"')
 """A crash before such a line is that of an earlier process."""

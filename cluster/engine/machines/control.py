@@ -17,7 +17,7 @@ from pathlib import Path
 from tempfile import TemporaryFile
 from typing import IO, Any, Final
 
-from conclave.cluster.diagnosis.steps.etcd_crash import store_fault
+from conclave.cluster.diagnosis.steps.etcd_crash import CRASH_LINES, store_fault
 from conclave.cluster.engine.machines import scripts
 from conclave.cluster.engine.machines.archive import pack, unpack
 from conclave.cluster.engine.machines.machine import Machine
@@ -39,6 +39,7 @@ TRANSFER_IDLE_S: Final = 120.0
 POLL_S: Final = 0.25
 LOG_LINES: Final = 5
 LINE_LENGTH_MAX: Final = 400
+STACK_FRAME: Final = re.compile(r"\.(?:go|s):\d+ \+0x")
 
 
 class Control:
@@ -201,6 +202,8 @@ class Control:
 
 def _around_failure(lines: list[str]) -> list[str]:
     """After a panic, the last lines are only a stack trace."""
-    marks = ('"level":"fatal"', '"level":"panic"', "panic: ")
+    marks = ('"level":"fatal"', '"level":"panic"', "panic: ", "fatal error: ")
     failures = [line for line in lines if any(mark in line for mark in marks)]
+    if not failures and any(map(STACK_FRAME.search, lines[-LOG_LINES:])):
+        return [f"a stack trace without its cause: let 'logs' print {CRASH_LINES} lines"]
     return failures[-1:] or lines[-LOG_LINES:]

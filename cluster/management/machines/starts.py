@@ -60,7 +60,7 @@ class Starts:
         found = await check_machine(self._engine, name)
         directory = self._engine.control(name).machine.data_dir
         if not found.has_store:
-            problem = f"its data is gone: {directory} has no store"
+            problem = f"the data of {name} is gone: {directory} has no store"
         elif (found.cluster_id, found.member_id) != (self._engine.cluster_id, member.id):
             problem = f"{directory} has the data of member {found.member_id:x}, not {member.id:x}"
             if found.cluster_id != self._engine.cluster_id:

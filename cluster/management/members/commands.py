@@ -69,7 +69,7 @@ class MemberCommands:
             add=partial(self._in_turn, "add", self._add),
             promote=partial(self._in_turn, "promote", self._promote),
             remove=partial(self._in_turn, "remove", partial(self._on_each, self._remove)),
-            replace=partial(self._in_turn, "replace", self._replace_all),
+            replace=self._replace_once,
             authenticate=self._authenticate,
         )
 
@@ -181,16 +181,28 @@ class MemberCommands:
         await self._controller.perform(change, actual, deadline)
         return True
 
-    async def _replace_all(self, params: api.Change, deadline: Deadline) -> Result:
+    async def _replace_once(self, params: api.Change) -> Result:
+        """A command that repeats an interrupted one may get its turn only when that has ended."""
+        changes = self._controller.changes
+        begun = {name for name, each in changes.by_node.items() if each.command == "replace"}
+
+        async def replace(name: str, deadline: Deadline) -> bool:
+            node = self._supervisor.nodes.get(name)
+            has_ended = name in begun and name not in changes.by_node and node and node.live
+            return bool(has_ended) or await self._replace(name, deadline)
+
+        return await self._in_turn("replace", partial(self._replace_all, replace), params)
+
+    async def _replace_all(self, act: Action, params: api.Change, deadline: Deadline) -> Result:
         """A real etcd adds no member while a voter is down, so all such nodes leave first."""
         may_block = self._supervisor.config.engine == "etcd" and not self._controller.unfinished()
         nodes = self._commands.select_nodes(params.nodes) if may_block else []
         if len(down := [node for node in nodes if not node.live]) < 2:
-            return await self._on_each(self._replace, params, deadline)
+            return await self._on_each(act, params, deadline)
         for node in down:
             await self._replace(node.name, deadline, joins=False)
         named = msgspec.structs.replace(params, nodes=tuple(node.name for node in nodes))
-        result = await self._on_each(self._replace, named, deadline)
+        result = await self._on_each(act, named, deadline)
         return {**result, "selector": " ".join(params.nodes)}
 
     async def _replace(self, name: str, deadline: Deadline, *, joins: bool = True) -> bool:

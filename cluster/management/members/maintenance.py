@@ -42,6 +42,7 @@ from conclave.cluster.process.outside_child import OutsideChild
 from conclave.cluster.supervisor.supervisor import OUTSIDE_START_MS
 from conclave.cluster.supervisor.table import Node
 from conclave.progress import report
+from conclave.wording import command_for
 
 EXIT_MS: Final = 30_000
 """Time for a member to exit after its `stop` command has returned."""
@@ -233,7 +234,11 @@ class ConnectedMaintenance:
                 attendant.begin()
                 await attendant.obeyed()
         except ClusterError as error:
-            failure, error.hint = error, WRONG_MEMBER
+            repair = command_for(self._supervisor.config.name, "repair")
+            failure, error.hint = (
+                error,
+                f"{repair}; or {WRONG_MEMBER}" if was_down else WRONG_MEMBER,
+            )
             await self._tracker.refresh()
         if hit := others.down(or_silent=failure is not None):
             failure = failure or ClusterError("it was restarted", hint=WRONG_MEMBER)

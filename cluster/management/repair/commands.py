@@ -96,7 +96,8 @@ async def _settle(commands: Commands, survey: Survey, performed: Sequence[Perfor
 def _remaining(look: Look, health: HealthDocument, *, has_faults: bool) -> list[Step]:
     """The problems that have no step: the causes, or without a diagnosis the reasons."""
     name, members = health["cluster"], look.situation.members
-    nodes = {each.node for each in look.steps} | {e.name for e in members if e.has_step}
+    recovers = any(each.action == "recover" for each in look.steps)  # that concerns all members
+    nodes = {e.node for e in look.steps} | {e.name for e in members if e.has_step or recovers}
     problems = [
         (each["node"], f"{each['summary']}. {each['text']}".strip(), each["next"])
         for each in look.causes

@@ -108,6 +108,7 @@ def up(
     If the cluster is not running, it is started as with `conclave up`. Each FLAG is passed to
     kube-apiserver. Components that are already running are not restarted.
     """
+    from conclave.tools.kube.control_plane.arguments import with_absolute_path
     from conclave.tools.kube.control_plane.plane import Wanted, running_folders
     from conclave.tools.kube.control_plane.programs import find_all
 
@@ -115,7 +116,7 @@ def up(
     wanted = Wanted(
         programs=programs,
         port=port or 0,
-        arguments=arguments,
+        arguments=[*map(with_absolute_path, arguments)],
         fake_nodes=fake_nodes,
         node_timeout_ms=node_timeout,
         ready_timeout_ms=timeout,

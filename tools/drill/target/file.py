@@ -88,7 +88,8 @@ class Member(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tr
     """Prints the release that `start` would run, such as `etcd --version`. With it, a skipped or
     an older release is refused before the member stops. `unit` and `static_pod` provide it."""
     logs: str = ""
-    """Prints the end of the member's log, for the error of a failed `start` or `replace`."""
+    """Prints the last 600 lines of the member's log. They explain a failed `start` or `replace`,
+    and show `repair` a damaged store."""
 
 
 class Tls(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):

@@ -5,6 +5,7 @@ All arguments exist in every version from 1.28 to 1.37, so they do not depend on
 
 from __future__ import annotations
 
+import os
 from collections.abc import Sequence
 from typing import Final
 
@@ -21,6 +22,15 @@ NO_COMPACTION: Final = "--etcd-compaction-interval=0"
 KEEP_HISTORY: Final = "CONCLAVE_KEEP_HISTORY"
 """With this variable, an API server gets `NO_COMPACTION`. A drill sets it, because it cannot add a
 flag to the shell command of a service."""
+
+
+def with_absolute_path(argument: str) -> str:
+    """A user's flag or value that names a file. The API server runs in another directory."""
+    flag, equals, value = (
+        argument.partition("=") if argument.startswith("-") else ("", "", argument)
+    )
+    is_file = os.path.isfile(value) and not value.isalnum()  # such as the `2` of `--v=2`
+    return flag + equals + os.path.abspath(value) if is_file else argument
 
 
 def arguments_of(
