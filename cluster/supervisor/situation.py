@@ -36,6 +36,8 @@ def situation_of(
         _member(each, [r for r in health["reasons"] if r["member"] == each["name"]], nodes, facts)
         for each in health["members"]
     ]
+    if health["state"] == "unavailable":
+        members = _with_those_apart(members, facts)
     alarms = alarms_of(facts)
     general = [each for each in health["reasons"] if each["member"] is None]
     dispute = next((each["text"] for each in general if each["code"] == "differs"), "")
@@ -55,6 +57,20 @@ def situation_of(
         is_external=outlook.is_external,
         allows_maintenance=outlook.allows_maintenance,
     )
+
+
+def _with_those_apart(members: list[Member], facts: ClusterFacts) -> list[Member]:
+    """Without a majority, no comparison finds a member that has started empty and founded a
+    cluster. If all run as another one, the whole cluster was restored instead."""
+    apart = {each.name for each in facts.members if each.is_apart}
+    if len(apart) == len(members):
+        return members
+    return [
+        replace(each, condition="foreign", finding=f"{each.name} runs as another cluster")
+        if each.name in apart
+        else each
+        for each in members
+    ]
 
 
 def _member(

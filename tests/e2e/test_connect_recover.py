@@ -75,6 +75,30 @@ def test_first_member_that_returns_empty_with_the_same_ids_is_not_the_survivor(t
 
 
 @pytest.mark.long
+@pytest.mark.parametrize("has_new_ids", [False, True])
+def test_repair_names_the_recovery_if_the_first_member_returns_empty(tmp_path, home, has_new_ids):
+    with LoopbackEtcd(tmp_path / "etcd", program=chosen_etcd().path, grown=True) as etcd:
+        etcd.put(5)
+        etcd.connect(home)
+        if has_new_ids:
+            home.done("snapshot", "save", "old.db")
+            home.done("snapshot", "restore", "old.db", "--yes")
+        keys = etcd.keys("c")
+        etcd.lose_disk("a", "b")
+        until(lambda: home.client("prod").health()["state"] == "unavailable", "the outage")
+        etcd.run("a", "start")
+        etcd.await_service("a")
+
+        def actions():
+            return [each["action"] for each in home.client("prod").repair()["steps"]]
+
+        until(lambda: actions() == ["recover"], "the hint", 30)
+
+        assert "may be newer" not in home("recover", "--yes").stderr
+        assert all(etcd.keys(name) == keys for name in etcd.names)
+
+
+@pytest.mark.long
 def test_recovery_says_that_a_backup_is_newer(etcd, home, tmp_path):
     etcd.connect(home, "--backup-to", str(tmp_path / "backups"), "--backup-every", "1h")
     etcd.keys("c")

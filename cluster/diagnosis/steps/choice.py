@@ -51,7 +51,7 @@ class Step:
 def next_steps(now: Situation) -> list[Step]:
     """The most urgent first. After any of them, the others may have changed."""
     steps = [*_starts(now), *_replacements(now), *_alarm(now), *_space(now), *_transfer(now)]
-    if sum(each.condition != "lost" for each in now.voters) < now.quorum <= len(now.voters):
+    if len(now.voters) - len(_without_data(now)) < now.quorum <= len(now.voters):
         steps = [_recovery(now)]
     elif now.dispute:
         steps.append(_arbitration(now))
@@ -172,8 +172,12 @@ def _transfer(now: Situation) -> Iterator[Step]:
     )
 
 
+def _without_data(now: Situation) -> list[Member]:
+    return [each for each in now.voters if each.condition in ("lost", "foreign")]
+
+
 def _recovery(now: Situation) -> Step:
-    lost = [each for each in now.voters if each.condition == "lost"]
+    lost = _without_data(now)
     names = listed([each.name for each in lost])
     return Step(
         action="recover",

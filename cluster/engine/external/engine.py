@@ -170,7 +170,8 @@ class ConnectedEngine(ExternalEngine[ExternalCluster]):
         """Raises `BadRequest` if the target file has no working commands for a restart."""
         machine = self._machine(name)
         if reason := machine.restart_refusal if machine else self._absence():
-            raise BadRequest(f"cannot restart {name}: {reason}", hint=self.check_hint)
+            text = f"cannot restart {name}: {reason}" + ", as of the last connect" * bool(machine)
+            raise BadRequest(text, hint=self.check_hint)
         assert machine is not None
         return machine.process()
 

@@ -73,6 +73,8 @@ class Member:
     """Why it does not respond."""
     is_port_closed: bool = False
     """Its endpoint refuses connections, although the supervisor should be able to reach it."""
+    is_alone: bool = False
+    """Its last list has had only itself, and was outvoted."""
     observation: Observation | None = None
     """The last one, however old it is."""
     reads: deque[Read] = field(default_factory=lambda: deque(maxlen=8))
@@ -107,6 +109,7 @@ class Member:
     def take_observation(self, seen: Observation, delay_s: float, fastest_s: float) -> None:
         self.observation, self.delay_s, self.fastest_s = seen, delay_s, fastest_s
         self.version = seen.version or self.version
+        self.is_alone &= seen.leader == self.id
         self.lateness.add(round(seen.duration_s * 1e9))
 
     def take_metrics(self, now: Metrics, apart_s_min: float) -> None:

@@ -320,11 +320,13 @@ class Route:
                     return
                 self._check_cluster(listed.cluster_id)
                 self._note_responder(listed.member_id)
-                if evidence.is_outvoted(listed.member_id, listed.members, time.monotonic()):
+                outvoted = evidence.is_outvoted(listed.member_id, listed.members, time.monotonic())
+                if outvoted:
                     leader = 0
                 else:
                     evidence.take_members(listed.members, sent_s, time.monotonic())
                 member = evidence.members.get(listed.member_id, member)
+                member.is_alone = outvoted and len(listed.members) == 1
                 if listed.term != seen.term:  # an election has happened since the observation
                     leader = 0
         if member.id in evidence.estranged:

@@ -93,10 +93,15 @@ class View:
         return Comparer(supervisor, monitor.tls, monitor.login, self._compared_at, take)
 
     def _compared_at(self, node: Node) -> str:
-        """A member that its peers hear is not the etcd of another cluster at its address."""
-        member, verdict = self.seen[node.name]
-        if member.responds:
-            return member.endpoint
+        member, _ = self.seen[node.name]
+        return member.endpoint if member.responds else self._foreign_at(node.name)
+
+    def _foreign_at(self, name: str) -> str:
+        """The endpoint of a silent member at which another cluster responds; "" = there is none.
+
+        A member that its peers hear is not the etcd of another cluster at its address.
+        """
+        member, verdict = self.seen[name]
         is_missing = verdict.reason is not None and not verdict.is_pending
         return self.monitor.foreign_endpoint(member) if is_missing else ""
 
@@ -146,6 +151,7 @@ class View:
             is_remote=True,
             corrupt=Alarm("CORRUPT", member.id) in alarms,
             verdict=verdict.reason,
+            is_apart=member.is_alone if member.responds else bool(self._foreign_at(facts.name)),
             contact_age_ms=round(age_ms, 3) if follows and age_ms < inf else None,
             round_trip_ms=min(ns for _, ns in trips) / 1e6 if len(trips) == 2 else None,
         )

@@ -212,11 +212,11 @@ def _other_sources(survey: Survey) -> Iterator[str]:
     lost = [node.name for node in survey.nodes if node.contents.condition == "lost"]
     if lost := [name for name in lost if not taken or name not in taken.nodes]:
         yield f"if the disks of {' '.join(lost)} are only unmounted, mount them instead"
-    if foreign := _newest_foreign(survey):
+    if (foreign := _newest_foreign(survey)) and survey.is_connected:
+        # Usually it has started empty, so a restore of its data would delete all keys.
+        yield f"what clients wrote to {foreign.name} as another cluster is only in its old store"
+    elif foreign:
         restore = restore_command(foreign, survey.cluster)
-        if survey.is_connected:
-            restore = f"{restore_command('COPY', survey.cluster)} --skip-hash-check"
-            restore = f"copy its member/snap/db, then {restore}"
         yield f"{foreign.name} has foreign data, which may be newer; to use it: {restore}"
     if taken:
         restore = restore_command(taken.place, survey.cluster)

@@ -20,6 +20,7 @@ from pathlib import PurePosixPath
 from shlex import quote
 from typing import Any, Final, NamedTuple
 
+from conclave.cluster.diagnosis.steps.etcd_crash import CRASH_LINES
 from conclave.cluster.services.container import ENGINES, REFERENCE, Container, commands_of
 
 OF_PROCESS: Final[tuple[str, ...]] = ("kill", "stop", "start", "pause", "resume")
@@ -33,8 +34,6 @@ UNDO: Final[Mapping[str, str]] = {
 }
 """Fault → the command that ends it."""
 CONTAINER_SETTINGS: Final = "{{.Args}} {{.Config.Env}} {{range .Mounts}}{{.Source}} {{end}}"
-LOG_LINES: Final = 100
-"""Enough to reach the line before the stack trace of a panic."""
 LASTING_VOLUMES: Final = frozenset({"persistentVolumeClaim", "hostPath", "nfs"})
 """Kinds of volumes that outlive their pod."""
 
@@ -86,7 +85,7 @@ def unit_preset(unit: str) -> Preset:
         # A script in the place of etcd might ignore the flag, and start the member.
         version=f"path=$(systemctl show --property=ExecStart {name} | grep -o 'path=[^ ]*/etcd ')\n"
         '[ -z "$path" ] || env -i ${path#path=} --version',
-        logs=f"journalctl --unit={name} --lines={LOG_LINES} --output=cat --no-pager",
+        logs=f"journalctl --unit={name} --lines={CRASH_LINES} --output=cat --no-pager",
         settings=f"systemctl show --property=ExecStart,Environment,User {name}\n"
         f"systemctl show --property=EnvironmentFiles {name} | while IFS='= ' read -r _ file _; do\n"
         """grep -v '^ *[#;]' "$file"; done""",
@@ -111,7 +110,7 @@ def container_preset(reference: str) -> Preset:
         {action: getattr(found, action) for action in ("check", *OF_PROCESS)},
         f"{engine} container inspect --format 'rm={{{{.HostConfig.AutoRemove}}}}' {name}",
         lambda answer: "" if "rm=false" in answer else found.reason,
-        logs=f"{engine} container logs --tail {LOG_LINES} {name}",
+        logs=f"{engine} container logs --tail {CRASH_LINES} {name}",
         settings=f"{engine} container inspect --format {quote(CONTAINER_SETTINGS)} {name}",
     )
 
@@ -142,7 +141,7 @@ def static_pod_preset(manifest: str) -> Preset:
     return Preset(
         commands,
         rights=f"test -w {quote(str(path.parent))} || {{ echo cannot move {active}; false; }}",
-        logs=f'tail -n {LOG_LINES} "{newest}"',
+        logs=f'tail -n {CRASH_LINES} "{newest}"',
         settings=settings,
         version=f"{settings} | grep -o 'image: .*' | grep -o ':v*3[.][0-9.]*'",
     )
