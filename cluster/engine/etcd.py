@@ -22,13 +22,14 @@ from typing import Final
 import msgspec
 
 from conclave.cluster.diagnosis.steps.etcd_crash import CRASH_LINES, store_fault
-from conclave.cluster.engine.binary import find_etcd, flags_of
+from conclave.cluster.engine.binary import check_change, find_etcd, flags_of
 from conclave.cluster.engine.child_main import MemberOrder, RelayOrder
 from conclave.cluster.engine.command import MemberAddress, check_timeouts, chosen_flags, command
 from conclave.cluster.engine.comparer import Comparer
 from conclave.cluster.engine.observer import Observed, Observer
 from conclave.cluster.engine.own import Engine, Fork
 from conclave.cluster.engine.stores.etcd_log import join_refusal, start_refusal
+from conclave.cluster.engine.stores.etcd_version import stored_version
 from conclave.cluster.faults.fault import CpuFault, InjectedFault, PauseFault
 from conclave.cluster.host.log_file import last_lines
 from conclave.cluster.model.document import StatusDocument
@@ -86,9 +87,11 @@ class EtcdEngine(Engine):
         Raises:
             StartFailed: there is no etcd.
             BadRequest: etcd does not support a flag that was chosen.
-            Conflict: there are no free ports.
+            Conflict: there are no free ports, or the data is of another release.
         """
         self._etcd = find_etcd(config.etcd_path)
+        if stored := max((stored_version(paths.database(e)) for e in config.names), default=()):
+            check_change("the nodes", self._etcd.release.text, stored)
         flags = flags_of(self._etcd.path) if chosen_limits(config) else frozenset[str]()
         chosen_flags(config, flags)
         self._programs = {config.etcd_path: (self._etcd, flags)}

@@ -22,6 +22,7 @@ from typing import Final, Literal, NamedTuple, TypeAlias
 from conclave.cluster.observe.observation import Alarm, Observation
 from conclave.wording import listed
 
+ALONE: Final = "lists itself as the only member, so it forms a cluster of its own"
 NO_MAJORITY: Final = "no majority has responded"
 Aspect: TypeAlias = Literal["cluster", "members", "leader", "revision", "hash"]
 

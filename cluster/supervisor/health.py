@@ -125,7 +125,7 @@ class MemberFacts:
     corrupt: bool = False
     full_port: FullPort | None = None
     is_apart: bool = False
-    """It seems to run as another cluster. A comparison by a majority has the last word."""
+    """Another cluster responds at its endpoint. A comparison by a majority has the last word."""
     is_remote: bool = False
     """It belongs to a connected cluster. The ages of its reports depend on the supervisor's link,
     so `verdict` replaces them."""

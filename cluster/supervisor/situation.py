@@ -61,7 +61,7 @@ def situation_of(
 
 def _with_those_apart(members: list[Member], facts: ClusterFacts) -> list[Member]:
     """Without a majority, no comparison finds a member that has started empty and founded a
-    cluster. If all run as another one, the whole cluster was restored instead."""
+    cluster with another ID. If all run as another one, the whole cluster was restored instead."""
     apart = {each.name for each in facts.members if each.is_apart}
     if len(apart) == len(members):
         return members

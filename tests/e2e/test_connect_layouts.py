@@ -345,7 +345,7 @@ def test_hint_for_a_full_database_works(tmp_path):
         assert sorted(Cluster("prod").client.alarms(), key=str) == sorted(alarms, key=str) != []
         assert position_of(staging) == before
 
-        freed = home.shell(reason["hint"])
+        freed = home.shell(reason["hint"].replace("repair", "repair --yes"))
 
         assert freed.returncode == 0, freed.stderr
         home.done("kv", "put", "key", "value")

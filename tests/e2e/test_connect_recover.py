@@ -79,7 +79,7 @@ def test_first_member_that_returns_empty_with_the_same_ids_is_not_the_survivor(t
 def test_repair_names_the_recovery_if_the_first_member_returns_empty(tmp_path, home, has_new_ids):
     with LoopbackEtcd(tmp_path / "etcd", program=chosen_etcd().path, grown=True) as etcd:
         etcd.put(5)
-        etcd.connect(home)
+        etcd.connect(home, "--backup-every=1s", f"--backup-to={tmp_path / 'backups'}")
         if has_new_ids:
             home.done("snapshot", "save", "old.db")
             home.done("snapshot", "restore", "old.db", "--yes")
@@ -90,10 +90,14 @@ def test_repair_names_the_recovery_if_the_first_member_returns_empty(tmp_path, h
         etcd.await_service("a")
 
         def actions():
-            return [each["action"] for each in home.client("prod").repair()["steps"]]
+            steps = home.client("prod").repair()["steps"]
+            return [each["action"] for each in steps if "backup" not in each["finding"]]
 
         until(lambda: actions() == ["recover"], "the hint", 30)
 
+        assert "conclave recover" in home("health").stdout
+        assert "node c" in home("snapshot", "save", "new.db").stdout
+        assert all(each["keys"] for each in home.document("snapshot", "ls")["snapshots"])
         assert "may be newer" not in home("recover", "--yes").stderr
         assert all(etcd.keys(name) == keys for name in etcd.names)
 

@@ -1,5 +1,7 @@
 """A real etcd is upgraded by one minor release at a time, connected or as a local copy."""
 
+import time
+
 import pytest
 
 from tests.support.etcd_choice import built
@@ -68,6 +70,27 @@ def test_local_copy_is_upgraded_by_up_rolling(home):
 
     assert "an older release cannot open its data" in up("3.6", "--rolling").stderr
     assert "value" in home.done("kv", "get", "key")
+
+
+def test_stopped_copy_skips_no_release_and_goes_not_back(home):
+    def up(minor, *options):
+        return home("up", "1", "--engine=etcd", "--ports=auto", "--etcd", built(minor), *options)
+
+    assert up("3.5").returncode == 0
+    home.done("kv", "put", "key", "value")
+    home.done("snapshot", "save", "old.db")
+    home.done("down")
+
+    assert "cannot skip a minor release" in up("3.7").stderr
+    assert up("3.6").returncode == 0
+    time.sleep(5)  # until the leader has raised the cluster version
+    home.done("down")
+    assert "an older release cannot open its data" in up("3.5").stderr
+    assert up("3.6").returncode == 0
+
+    home.done("down", "--wipe", "--yes")
+    done = up("3.7", "--from-snapshot", "old.db")
+    assert "value" in home.done("kv", "get", "key"), done.stderr
 
 
 def test_snapshot_of_a_newer_release_is_refused(tmp_path, home):

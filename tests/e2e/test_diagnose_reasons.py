@@ -102,4 +102,5 @@ def test_output_for_a_connected_cluster_names_no_refused_command(home, tmp_path,
         for text in (result.stdout + result.stderr).splitlines():
             assert refused_in(text, kind) == [], (line, text)
     assert "journalctl" in results["logs m2"].stderr
-    assert "systemctl start" in results["start m2"].stderr
+    way = "--allow-maintenance" if kind is Kind.OBSERVED else "--target"
+    assert way in results["start m2"].stderr

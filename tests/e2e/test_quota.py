@@ -159,11 +159,11 @@ def test_commands_name_the_alarm_and_their_hint_leads_out(
     assert "still exceeds the quota" in home("alarm", "disarm", *chosen).stderr
     assert "does not exist yet" in home("compact", "99999", *chosen).stderr
     (hint,) = {re.findall(r"try: (.*)", text)[0] for text in outputs}
-    assert hint.count(f"-c {cluster.name}") == 3
+    assert hint.startswith(f"conclave repair -c {cluster.name}  #")
     home.done("add", "--learner", *chosen)  # it refuses to defragment
     # The learner measures its new store within a second, and may then raise an alarm of its own.
     cluster.client.wait("ready", for_ms=1_500)
-    followed = home.shell(hint)
+    followed = home.shell(hint.replace("repair", "repair --yes"))
     assert followed.returncode == 0, followed.stderr
     assert "alarm" not in [each["code"] for each in cluster.client.health()["reasons"]]
     home.done("kv", "put", "a", "1", *chosen)

@@ -9,7 +9,7 @@ from typing import Final
 from conclave.cluster.diagnosis.steps.choice import Step
 from conclave.cluster.diagnosis.steps.situation import Situation, Space
 from conclave.cluster.model.external import RECOVERY
-from conclave.cluster.model.hints import for_cluster
+from conclave.cluster.model.hints import FREE_SPACE_HINT, for_cluster
 from conclave.cluster.model.repair import NextStep
 
 GUIDE: Final = "as in 'Maintenance' in etcd's operations guide"
@@ -89,6 +89,8 @@ class Hints:
             return f"{larger}{disarm}; or delete keys that are not needed, then {compact}"
         if step.action == "defrag":
             return defrag
+        if space.contents == "unknown" and self._now.allows_maintenance:
+            compact = for_cluster(self._cluster, FREE_SPACE_HINT, others_run=bool(self._option))
         is_open = space.contents == "unknown" and not space.has_alarm
         return f"{larger}, or {compact}" if is_open else compact
 

@@ -28,7 +28,7 @@ from conclave.cluster.engine.external.verdict import (
 from conclave.cluster.model.document import HealthReason
 from conclave.cluster.model.errors import NoSuchNode
 from conclave.cluster.model.external import replaced_hint
-from conclave.cluster.observe.agreement import Difference
+from conclave.cluster.observe.agreement import ALONE, Difference
 from conclave.cluster.observe.observation import Alarm
 from conclave.cluster.supervisor.health import ClusterFacts, MemberFacts
 from conclave.cluster.supervisor.health_warnings import Database, Outlook, expired
@@ -146,12 +146,14 @@ class View:
         follows = leader is not None and leader != facts.name
         trips = self.heartbeats(leader, facts.name).answered[-2:] if leader and follows else ()
         age_ms = (time.monotonic() - verdict.contact_s) * 1e3
+        # While the others have a leader, their comparison tells more.
+        is_alone = member.responds and member.is_alone and leader in (None, facts.name)
         return replace(
             facts,
             is_remote=True,
             corrupt=Alarm("CORRUPT", member.id) in alarms,
-            verdict=verdict.reason,
-            is_apart=member.is_alone if member.responds else bool(self._foreign_at(facts.name)),
+            verdict=("foreign", ALONE) if is_alone else verdict.reason,
+            is_apart=not member.responds and bool(self._foreign_at(facts.name)),
             contact_age_ms=round(age_ms, 3) if follows and age_ms < inf else None,
             round_trip_ms=min(ns for _, ns in trips) / 1e6 if len(trips) == 2 else None,
         )

@@ -34,7 +34,7 @@ from conclave.cluster.model.errors import (
     StartFailed,
     WaitTimeout,
 )
-from conclave.cluster.model.hints import FREE_SPACE, NOSPACE, for_cluster
+from conclave.cluster.model.hints import DEFRAG, NOSPACE, for_cluster
 from conclave.cluster.model.reconfigured import Reconfigured
 from conclave.cluster.model.state import State
 from conclave.cluster.operations.members.settings_change import SettingsChange
@@ -171,7 +171,8 @@ class Reconfiguration:
                 raise Conflict(
                     f"the database of {node.name} has {size} bytes, so puts would fail with "
                     f"NOSPACE under a quota of {quota_bytes}",
-                    hint=f"use a larger quota, or discard old revisions first: {FREE_SPACE}",
+                    hint=f"use a larger quota, or discard old revisions first: "
+                    f"conclave compact && {DEFRAG}",
                 )
 
     async def _database_bytes(self, node: Node) -> int:

@@ -11,9 +11,8 @@ import asyncio
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Final
 
-from conclave.cluster.engine.binary import minor_of, minor_text
+from conclave.cluster.engine.binary import check_change, minor_of, next_minor
 from conclave.cluster.management.members.requests import Requests
-from conclave.cluster.model.errors import Conflict
 
 if TYPE_CHECKING:
     from conclave.cluster.engine.external.engine import ConnectedEngine
@@ -36,26 +35,12 @@ async def check_release(requests: Requests, versions: Iterable[str], who: str, n
     if not (wanted and oldest) or wanted == oldest:
         return
     current = minor_of(await requests.cluster_version()) or oldest
-    if current < oldest and wanted <= _next(oldest):
+    if current < oldest and wanted <= next_minor(oldest):
         await asyncio.sleep(SETTLE_S)
         current = minor_of(await requests.cluster_version()) or oldest
-    change = f"{who} would run etcd {new}, but the cluster is at {minor_text(current)}"
-    if wanted > _next(current):
-        raise Conflict(
-            f"{change}, and an upgrade cannot skip a minor release",
-            hint=f"upgrade all members to etcd {minor_text(_next(current))} first",
-        )
-    if wanted < current:
-        raise Conflict(
-            f"{change}, and an older release cannot open its data",
-            hint=f"use etcd {minor_text(current)}, or follow etcd's downgrade guide",
-        )
+    check_change(who, new, current)
 
 
 async def check_member(requests: Requests, engine: ConnectedEngine, name: str) -> None:
     """As `check_release`, for the program on the machine of a connected cluster's member."""
     await check_release(requests, engine.releases(), name, await engine.next_release(name))
-
-
-def _next(minor: tuple[int, ...]) -> tuple[int, ...]:
-    return minor[0], minor[1] + 1

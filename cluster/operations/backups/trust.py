@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from typing import NamedTuple
@@ -13,7 +13,7 @@ from conclave.cluster.engine.external.description import endpoint_of
 from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.model.errors import Conflict
 from conclave.cluster.model.node_choice import objections
-from conclave.cluster.observe.agreement import NO_MAJORITY, Comparison
+from conclave.cluster.observe.agreement import ALONE, NO_MAJORITY, Comparison
 from conclave.cluster.observe.comparison import TIMEOUT_S, Candidate, compare
 from conclave.cluster.observe.login import Login
 from conclave.cluster.observe.tls import Tls
@@ -64,6 +64,9 @@ def trusted(access: Access, endpoints: Sequence[str], token: str, undone: str) -
         for name, *_ in candidates
         if (text := found.objection(name) or ("" if name in found.verified else known.get(name)))
     }
+    if status and "connection" in status and len(candidates) > 1:
+        alone = _alone(candidates, lambda at: _brief(access, at, token))
+        avoided = {name: f"{name} {ALONE}" for name in alone} | avoided
     usable = [at for at in endpoints if names.get(at) not in avoided]
     if any(names.get(at) in found.verified for at in usable):
         usable = [at for at in usable if at in names]  # any other may lead to an avoided member
@@ -96,6 +99,15 @@ def _candidates(status: StatusDocument) -> list[Candidate]:
         Candidate(e["id"], int(e["id"], 16), "", not e["learner"])
         for e in status["external_members"]
     ]
+
+
+def _alone(candidates: list[Candidate], connect: Callable[[str], EtcdClient]) -> Iterator[str]:
+    """A member that has started empty may have founded a cluster with the same IDs. It confirms its
+    own reads, and at its first revisions it has the hashes of any other."""
+    for each in candidates:
+        if each.endpoint:
+            with suppress(ClientError), connect(each.endpoint) as client:
+                yield from [each.name] * (len(client.members(local=True)) == 1)
 
 
 def _brief(access: Access, endpoint: str, token: str) -> EtcdClient:

@@ -315,7 +315,8 @@ class KeyRestore:
         report = self.report()
         if lost:
             text = f"{lost} was restored, and is being deleted again"
-            hint = f"stop the program that deletes it, then {self._request.command()}"
+            hint = "restore its owner, or stop the program that deletes it; then "
+            hint += self._request.command()
             raise PartlyDone(text, hint=hint, data={**report})
         if report["conflicts"]:
             text = f"{counted(report['conflicts'], 'key')} changed after the plan was made"

@@ -8,7 +8,7 @@ import yaml
 
 from conclave.cluster.management.methods import METHODS, permitted_hint, refused_in
 from conclave.cluster.model.external import Kind, not_permitted
-from conclave.cluster.model.hints import FREE_SPACE_HINT, LARGER_QUOTA
+from conclave.cluster.model.hints import DEFRAG, FREE_SPACE_HINT, LARGER_QUOTA
 
 ROOT = Path(__file__).parents[3]
 
@@ -40,7 +40,7 @@ def test_each_refusal_names_a_next_step(kind):
     [
         ("conclave health; conclave alarm list", [], []),
         ("conclave start n1, or conclave resume paused", ["start", "resume"], ["resume"]),
-        (FREE_SPACE_HINT, ["compact", "defrag", "alarm.disarm"], []),
+        (f"conclave compact && {DEFRAG}", ["compact", "defrag"], []),
         (LARGER_QUOTA, ["reconfigure"], ["reconfigure"]),
     ],
 )

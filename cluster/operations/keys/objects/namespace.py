@@ -40,6 +40,8 @@ ALLOCATION: Final = "RangeAllocation"
 AUTOMATIC: Final = {("serviceaccounts", "default"), ("configmaps", "kube-root-ca.crt")}
 AUTOMATIC_DIRECTORIES: Final = frozenset({NAMESPACES, "leases", "pods", "services/endpoints"})
 """Whose objects Kubernetes or a program creates again under the same name, without a loss."""
+TRANSIENT: Final = AUTOMATIC_DIRECTORIES | {"endpointslices", "jobs", "replicasets"}
+"""Kubernetes deletes these by itself. If they are encrypted, their owners are unknown."""
 
 
 class _Object(msgspec.Struct, gc=False):
@@ -416,13 +418,9 @@ class NamespaceReview(Review):
         return sorted(keys)
 
     def is_missed(self, key: bytes) -> bool:
-        """Whether the deletion of a restored object is surely a loss.
-
-        Controllers replace what they own, and a finished Job may have outlived its TTL.
-        """
+        """Whether the deletion of a restored object is a loss. Controllers replace their own."""
         found = self._objects[key]
-        is_transient = found.directory in (*AUTOMATIC_DIRECTORIES, "jobs")
-        return bool(found.uid) and not (found.owners or is_transient)
+        return bool(self._request.key) or not (found.owners or found.directory in TRANSIENT)
 
 
 def _has_expired(lease: bytes) -> bool:

@@ -117,8 +117,9 @@ def test_no_step_but_a_start_is_performed_without_a_quorum_of_others(size):
         (
             {"space": space("unknown", quota_bytes=100 * MIB)},
             "default",
-            "conclave up --rolling --quota-backend-bytes 200MiB, or conclave compact && ",
+            "conclave up --rolling --quota-backend-bytes 200MiB, or conclave repair  #",
         ),
+        ({"space": space("unknown", has_alarm=True)}, "a", "conclave repair -c a  #"),
         (
             {"space": space("keys", quota_bytes=2048 * MIB, has_alarm=True)},
             "a",

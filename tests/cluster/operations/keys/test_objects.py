@@ -433,14 +433,16 @@ def test_namespace_that_is_deleted_again_at_once_is_a_failure(store, monkeypatch
 
 def test_object_that_is_deleted_again_is_a_failure_unless_its_owner_replaces_it(store, monkeypatch):
     store.write(DEFINITION)
-    revision = store.lose(PRICES, *FAMILY)
+    hidden = encrypted(built_in("Secret", "shop", "hidden"), b"key")
+    revision = store.lose(PRICES, hidden, *FAMILY)
     monkeypatch.setattr(restore, "_wait", lambda _: store.remove(FAMILY[-1]))
     assert "deleted 1 restored object" in store.restore()["warnings"][-1]
 
-    store.remove(PRICES)
-    monkeypatch.setattr(restore, "_wait", lambda _: store.remove(PRICES))
-    with pytest.raises(PartlyDone, match="configmaps/shop/prices was restored, and is being"):
-        store.restore(revision=revision)
+    for lost in PRICES, hidden:
+        store.remove(lost)
+        monkeypatch.setattr(restore, "_wait", lambda _, lost=lost: store.remove(lost))
+        with pytest.raises(PartlyDone, match=f"{lost[0].decode()} was restored, and is being"):
+            store.restore(revision=revision)
 
 
 def test_token_of_a_service_account_that_was_created_again_is_refused(store):
