@@ -171,8 +171,10 @@ class Keyspace(Struct, frozen=True, kw_only=True):
     is_estimate: bool = False
     history: dict[str, int] = {}
     """As `prefixes`, for the values that were replaced or deleted since the last compaction."""
+    history_keys: dict[str, int] = {}
+    """The single keys that have a notable part of it, the largest first."""
     origins: dict[str, Origin] = {}
-    """For the prefixes in both."""
+    """For the prefixes of the keys and of their history."""
 
 
 class Measurements(Struct, kw_only=True):

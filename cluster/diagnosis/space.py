@@ -96,10 +96,11 @@ def _contents(
     keys = f"{holders} {'about ' * keyspace.is_estimate}{format_size(keyspace.bytes)}"
     origins = {name: asdict(each) for name, each in keyspace.origins.items()}
     details: dict[str, Any] = {"prefixes": keyspace.prefixes}
-    details |= {
-        name: it for name, it in (("history", keyspace.history), ("origins", origins)) if it
-    }
+    found = {"history": keyspace.history, "history_keys": keyspace.history_keys, "origins": origins}
+    details |= {name: each for name, each in found.items() if each}
     writers = _largest(keyspace, keyspace.history)
+    if single := [repr(key) for key in keyspace.history_keys if key not in keyspace.history]:
+        writers += f", above all in {listed(single[:PREFIXES_MAX])}"
     # The size of the history cannot be read. It is the space that the present keys cannot occupy.
     if history > used / 3:
         if keyspace.revisions is not None and keyspace.revisions <= 1:

@@ -29,6 +29,7 @@ MESSAGES: Final = {
     "Condition": "1 type, 2 status",
     "ConfigMap": OBJECT + ", 2 data {}, 3 binaryData {}, 4 immutable bool",
     "Secret": OBJECT + ", 2 data {}, 3 type, 4 stringData {}, 5 immutable bool",
+    "RangeAllocation": OBJECT + ", 2 range, 3 data",
     "LeaseSpec": "1 holderIdentity, 2 leaseDurationSeconds, 3 acquireTime time, 4 renewTime time,"
     " 5 leaseTransitions",
     "ScaleSpec": "1 replicas",

@@ -13,7 +13,12 @@ from conclave.cluster.kubernetes.kinds import kind_at
 from conclave.cluster.kubernetes.layout import DEFAULT_PREFIX, Layout
 from conclave.cluster.kubernetes.stored import is_encrypted, last_writer, read_stored
 from conclave.cluster.measurement.history import Writes
-from conclave.cluster.measurement.prefixes import PREFIX_BYTES_MAX, largest_prefixes, printable
+from conclave.cluster.measurement.prefixes import (
+    PREFIX_BYTES_MAX,
+    largest_keys,
+    largest_prefixes,
+    printable,
+)
 from conclave.cluster.measurement.strata import Page, Plan, Read, Strata
 from conclave.cluster.model.restored_keys import as_bytes
 from conclave.cluster.observe.errors import Refused
@@ -65,6 +70,7 @@ async def survey_keyspace(reader: Reader, seconds_max: float = 5.0) -> Keyspace 
         return None
     finally:
         reader.close()
+    rewritten = largest_keys(reads.writes.sizes(reads.oldest)) if reads.oldest else {}
     return Keyspace(
         keys=strata.keys,
         bytes=round(sum(sizes.values())),
@@ -72,6 +78,7 @@ async def survey_keyspace(reader: Reader, seconds_max: float = 5.0) -> Keyspace 
         revisions=revisions,
         is_estimate=strata.is_estimate,
         history={printable(prefix): size for prefix, size in history.items()},
+        history_keys={printable(key): size for key, size in rewritten.items()},
         origins={printable(prefix): origin for prefix, origin in origins.items()},
     )
 

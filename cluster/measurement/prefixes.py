@@ -45,6 +45,13 @@ def largest_prefixes(sizes: Weights) -> dict[bytes, int]:
     return {prefix: round(found[prefix]) for prefix in outermost[:PREFIXES_MAX]}
 
 
+def largest_keys(sizes: Weights) -> dict[bytes, int]:
+    """The keys that have a notable part of all bytes, the largest first."""
+    least = sum(sizes.values()) * LISTED_FRACTION_MIN
+    found = sorted((key for key, size in sizes.items() if size >= least), key=lambda e: -sizes[e])
+    return {key[:PREFIX_BYTES_MAX]: round(sizes[key]) for key in found[:PREFIXES_MAX]}
+
+
 def _candidates(parent: bytes, sizes: Weights, least: float) -> Iterator[bytes]:
     for entry in _entries(parent, sizes):
         size = sum(entry.values())

@@ -94,6 +94,17 @@ def test_history_names_rewritten_and_deleted_objects_with_their_writers(address:
     }
 
 
+def test_few_keys_that_share_the_history_are_named(address: str) -> None:
+    with ApiClient(address) as client:
+        for number in range(60):
+            client.put(b"/app/state/%d" % (number % 3), bytes(1_000))
+
+    found = survey(address)
+
+    assert found is not None
+    assert sorted(found.history_keys) == ["/app/state/0", "/app/state/1", "/app/state/2"]
+
+
 def test_version_shows_the_history_before_the_watched_revisions(
     address: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -93,7 +93,7 @@ class NamespaceReview(Review):
             return
         data = {}
         if blocking := self._blocking():
-            data["cause"] = f"it waits for {blocking}. Remove a finalizer whose controller is gone"
+            data["cause"] = f"it waits for {blocking}. If that lasts, see their controllers"
         raise Conflict(
             f"namespace {self._name} is still being deleted, so Kubernetes would delete it again",
             hint=f"{wait_for_namespace(self._name)}, then run the command again",
@@ -207,7 +207,9 @@ class NamespaceReview(Review):
         elif place.group and not self._owners.is_served(place.directory):
             definition = self._request.for_key(self._owners.definition_key(place.directory))
             hint = f"install it again; or {definition}"
-            self.refuse(key, "its CustomResourceDefinition does not exist", hint)
+            self.refuse(
+                key, "its CustomResourceDefinition does not exist, or is being deleted", hint
+            )
         elif place.directory == CLAIMS and wanted and (name := volumes.volume_of(write.value)):
             volume = self._history.get(self._layout.key(VOLUMES, name))
             if volume and (obstacle := volumes.obstacle(wanted.uid, volume.value)):

@@ -128,7 +128,7 @@ class Review:
                         key,
                         f"Service {namespace}/{name} has taken its {address}",
                         free
-                        or f"delete Service {namespace}/{name}, and create it again afterwards",
+                        or f"delete Service {namespace}/{name}, and then create it with a new IP",
                     )
 
     @contextmanager
