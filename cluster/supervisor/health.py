@@ -171,7 +171,11 @@ def judge(cluster: ClusterFacts, limits: Limits) -> HealthDocument:
         if is_foreign and (reason is None or reason["code"] != "down"):
             own[name] = differing.pop(name)
     serving = [name for name, why in own.items() if not why or why["code"] in STILL_SERVING]
-    leader = cluster.leader if cluster.leader in serving else None
+    # A real etcd goes on leading under a CORRUPT alarm, so the others still have a quorum.
+    leading = [
+        n for n, why in own.items() if cluster.runs_etcd and why and why["code"] == "corrupt"
+    ]
+    leader = cluster.leader if cluster.leader in (*serving, *leading) else None
     members: list[MemberHealth] = []
     reasons: list[HealthReason] = []
     for member in cluster.members:

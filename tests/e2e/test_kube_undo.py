@@ -193,7 +193,7 @@ def test_deleted_objects_return_to_an_existing_namespace(fresh, tmp_path):
 
 
 @pytest.mark.long
-def test_encrypted_secret_returns_and_a_control_plane_needs_its_key(fresh, tmp_path):
+def test_encrypted_secret_returns_and_a_control_plane_needs_its_key(fresh, tmp_path, monkeypatch):
     def configuration(secret):
         keys = [{"name": "key1", "secret": b64encode(secret * 32).decode()}]
         resources = [{"resources": ["secrets"], "providers": [{"aesgcm": {"keys": keys}}]}]
@@ -201,9 +201,10 @@ def test_encrypted_secret_returns_and_a_control_plane_needs_its_key(fresh, tmp_p
         (file := tmp_path / f"{secret.hex()}.json").write_text(
             json.dumps(content | {"resources": resources})
         )
-        return "--", f"--encryption-provider-config={os.path.relpath(file, cluster.home.directory)}"
+        return "--", f"--encryption-provider-config={os.path.relpath(file)}"
 
     cluster = fresh(1)
+    monkeypatch.chdir(cluster.home.directory)
     with ControlPlane(cluster, *configuration(b"a")) as plane:
         kubectl = Kubectl(plane, tmp_path)
         kubectl("create namespace shop")

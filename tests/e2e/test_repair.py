@@ -125,8 +125,10 @@ def test_present_keys_that_fill_the_quota_stay(home):
 
 
 @LONG
-def test_corrupt_alarm_of_a_real_etcd_ends_after_the_replacement(home):
+@pytest.mark.parametrize("leader", ["n1", "n2"])
+def test_corrupt_alarm_of_a_real_etcd_ends_after_the_replacement(home, leader):
     client = up(home, *ENGINES["etcd"])
+    home.done("transfer", leader)
     member = int(client.node("n2")["id"], 16)
     with EtcdClient(client.status()["endpoints"]) as etcd:
         request = rpc.AlarmRequest(action="ACTIVATE", memberID=member, alarm="CORRUPT")
@@ -138,7 +140,7 @@ def test_corrupt_alarm_of_a_real_etcd_ends_after_the_replacement(home):
     assert [(e["id"], e["error"]) for e in result["performed"]] == [
         ("replace n2", ""),
         ("disarm", ""),
-    ]
+    ], str(result["steps"])
     home.done("kv", "put", "a", "1")
 
 
