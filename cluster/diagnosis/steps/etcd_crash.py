@@ -23,6 +23,7 @@ OF_THE_STORE: Final = re.compile(
     r"go\.etcd\.io/bbolt|\bwal(?:pb)?: |\bsnap: |invalid database|checksum error|version mismatch"
     r"|file size too small|failed to (?:open|read) WAL|failed to recover v3 backend"
     r"|Was the raft log corrupted|has already been bootstrapped|cannot use none as id"
+    r'|"discovery failed","error":"proto:'  # a record of the WAL is garbled
     r"|database file .* missing|(?s:nil pointer dereference.*etcdserver\.bootstrap\()"
 )
 """Source: etcd's etcdserver/bootstrap.go and storage/, bbolt's errors, and raft's log.go."""

@@ -17,6 +17,7 @@ def logged(level, message, error):
     [
         ([logged("fatal", "discovery failed", "walpb: crc mismatch")], "walpb: crc mismatch"),
         ([logged("panic", "failed to open database", "invalid database")], "invalid database"),
+        ([logged("fatal", "discovery failed", "proto: illegal tag 0")], "proto: illegal tag 0"),
         (PAGE, "its database is damaged"),
         (["panic: cannot use none as id"], "cannot use none as id"),
         ([logged("fatal", "discovery failed", "bind: address already in use")], ""),
