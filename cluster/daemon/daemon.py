@@ -775,7 +775,7 @@ class Daemon:
         check, now_s = self._certificates, time.time()
         expiring = check.expiries.expiring(self._config, now_s) if check else []
         return Concerns(
-            unfinished=[each.text for each in self._reconciliation.unfinished()],
+            unfinished=lambda: [each.text for each in self._reconciliation.unfinished()],
             access=check.reasons(now_s) if check else [],
             backups=self._backups.document(),
             unmanaged={each: self._engine.can_repair(each) for each in self.supervisor.nodes.names},

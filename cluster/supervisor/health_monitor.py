@@ -55,7 +55,7 @@ Links = Mapping[int, Mapping[int, LinkFigures]]
 class Concerns:
     """The input of the health that does not come from the members."""
 
-    unfinished: Sequence[str] = ()
+    unfinished: Callable[[], Sequence[str]] = tuple
     access: Sequence[HealthReason] = ()
     backups: BackupsDocument | None = None
     unmanaged: Mapping[str, str] = field(default_factory=dict)
@@ -154,7 +154,7 @@ class HealthMonitor:
 
     def look(self) -> HealthDocument:
         """Return the present health, and append an event if it has changed."""
-        health, facts, outlook = self._judge()
+        health, facts, outlook = self._judge(self._concerns())
         if health["reasons"] or health["warnings"]:
             add_hints(health, situation_of(health, facts, outlook, self._nodes))
         reasons = health["reasons"]
@@ -173,10 +173,13 @@ class HealthMonitor:
 
     def situation(self) -> Situation:
         """The facts that decide the next steps."""
-        return situation_of(*self._judge(), self._nodes)
+        return situation_of(*self._judge(self._concerns()), self._nodes)
 
-    def _judge(self) -> tuple[HealthDocument, ClusterFacts, Outlook]:
-        concerns = self._concerns()
+    def members_situation(self) -> Situation:
+        """The same without the unfinished operations, whose own hints depend on it."""
+        return situation_of(*self._judge(replace(self._concerns(), unfinished=tuple)), self._nodes)
+
+    def _judge(self, concerns: Concerns) -> tuple[HealthDocument, ClusterFacts, Outlook]:
         facts = self._facts(concerns)
         outlook = self._outlook(facts, concerns)
         facts = self._remote.complete(facts) if self._remote else facts
@@ -329,7 +332,7 @@ class HealthMonitor:
             leader_committed=self._readiness.ready_term == leadership.term,
             stalled_ms=stalled_ms,
             link_ages_ms={} if self._config.engine == "etcd" else self._link_ages_ms(links),
-            unfinished=concerns.unfinished,
+            unfinished=concerns.unfinished(),
             access=concerns.access,
             differences=self._differences,
             not_seen=self._not_compared,

@@ -246,7 +246,7 @@ def next_command(supervisor: Supervisor, node: Node) -> str:
 
 def recovery_hint(supervisor: Supervisor) -> str:
     """The next command if too few voters can start to replace the others; else ""."""
-    now = supervisor.health.situation()
+    now = supervisor.health.members_situation()
     step = step_of(None, next_steps(now))
     return Hints(now, supervisor.config.name).of(step) if step else ""
 

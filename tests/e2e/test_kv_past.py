@@ -43,6 +43,7 @@ def lose_shop(cluster):
 
 def test_keys_are_read_from_the_history_the_backups_and_a_file(fresh, tmp_path, monkeypatch):
     cluster = fresh(1, "--backup-every", "1h", "--backup-to", str(tmp_path / "backups"))
+    until(lambda: cluster.client.call("snapshot.flush")["saved"], "the first backup")
     file, keys = str(tmp_path / "a.db"), ("kv", "get", "a/", "--prefix")
     revision = write(cluster, (b"a/2", b"x"), (b"a/1", b"z"), (b"a/3", b"y"), (b"b", b""))
     before = recorded_time(cluster.client, revision)
