@@ -12,8 +12,10 @@ from datetime import datetime
 from pathlib import Path
 
 from conclave.cluster.model.errors import ClusterError
+from conclave.node.client.etcd_client import ClientError
 from conclave.node.proto import rpc
 from tests.blind.clients import ordinary_load, running
+from tests.blind.cluster import SMALL_QUOTA_BYTES
 from tests.repairs import faults
 from tests.repairs.cluster import Cluster, started
 from tests.repairs.plan import OF_MEMBERS, OF_SPACE, ROWS, Case
@@ -145,8 +147,17 @@ def _has_ended(cluster: Cluster, case: Case, victims: dict[str, str], slow: str)
         return any(each["code"] == "repair-abandoned" for each in warnings)
     if not _is_healthy(cluster, but=slow) or cluster.client.status()["leader"] in (None, slow):
         return False
+    if OF_SPACE.intersection(case.methods) and not _has_room(cluster):
+        return False
     gone = {e.get("node") for e in cluster.events("member.removed") + cluster.events("change.fin")}
     return all(name in gone for name, method in victims.items() if method in ROWS["store"])
+
+
+def _has_room(cluster: Cluster) -> bool:
+    """The supervisor may not have seen the size yet, so its health is no proof."""
+    with suppress(ClientError), cluster.at() as client:
+        return client.status().dbSize < 0.8 * SMALL_QUOTA_BYTES
+    return False
 
 
 def _state(cluster: Cluster) -> str:

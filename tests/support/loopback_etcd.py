@@ -174,7 +174,7 @@ class LoopbackEtcd:
                 "start_timeout": "3s",
                 "data_dir": str(self.data_dir(name)),
                 "version": f"{quote(str(self.folder / name / 'etcd'))} --version",
-                "logs": f"tail -n 100 {quote(str(self.folder / name / 'log'))}",
+                "logs": f"tail -n 600 {quote(str(self.folder / name / 'log'))}",
                 **(changes or {}).get(name, {}),
             }
             for name in self.names
