@@ -87,12 +87,17 @@ def test_namespace_returns_from_the_backups_with_its_uids(fresh, tmp_path):
         kubectl("create secret generic db -n shop --from-literal=password=first-password")
         kubectl("create deployment web -n shop --image=none")
         kubectl("create service nodeport web -n shop --tcp=80 --node-port=30080")
+        owner = {"apiVersion": "v1", "kind": "Namespace", "name": "shop"}
+        owner["uid"] = kubectl("get namespace shop -o jsonpath={.metadata.uid}")
+        owned = json.dumps({"metadata": {"ownerReferences": [owner]}}, separators=",:")
+        kubectl("create clusterrole shop --verb=get --resource=pods")
+        role = kubectl(f"patch clusterrole shop -p {owned} -o jsonpath={{.metadata.uid}}")
         kubectl.await_pods(1)
         objects = kubectl.uids(KINDS)
         # The garbage collector then remembers this owner as deleted.
         kubectl("delete namespace shop --wait=false")
         kubectl("delete deployment web -n shop --ignore-not-found")
-        kubectl("wait --for=delete namespace/shop --timeout=2m")
+        kubectl("wait --for=delete namespace/shop clusterrole/shop --timeout=2m")
         assert cluster.client.call("snapshot.flush")["saved"]
         document(cluster, "compact")
 
@@ -103,6 +108,7 @@ def test_namespace_returns_from_the_backups_with_its_uids(fresh, tmp_path):
         assert "to undo: kubectl delete namespace shop" in ran.stdout
         kubectl.await_pods(1)
         assert kubectl.uids(KINDS) == objects
+        assert kubectl("get clusterrole shop -o jsonpath={.metadata.uid}") == role
         taken = kubectl.run("create service nodeport other --tcp=80 --node-port=30080")
         assert "provided port is already allocated" in taken.stderr
 
@@ -190,6 +196,12 @@ def test_deleted_objects_return_to_an_existing_namespace(fresh, tmp_path):
         assert (seen["type"], seen["object"]["data"]) == ("ADDED", {"tea": "3"})
         kubectl.await_pods(2)
         assert kubectl.uids(kinds) == objects
+
+        # By now the controllers have written the status of what was restored.
+        undone = cluster.home.shell(f"{report['undo']} --yes")
+        assert undone.returncode == Exit.DONE, undone.stderr
+        kubectl.await_pods(0)
+        assert [*kubectl.uids(kinds)] == [("ConfigMap", "kube-root-ca.crt")]
 
 
 @pytest.mark.long

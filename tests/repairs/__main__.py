@@ -11,6 +11,7 @@ import os
 import sys
 from concurrent.futures import ProcessPoolExecutor
 from functools import partial
+from multiprocessing import get_context
 from statistics import median
 
 from conclave.tools.terminal.view.event_view import event_line
@@ -31,7 +32,9 @@ def main() -> int:
         cases = [Case(0, cluster, 3, ("healthy",)) for cluster in CLUSTERS]
         run = partial(run_healthy, minutes=chosen.healthy, program=chosen.etcd or "")
     results: list[Result] = []
-    with ProcessPoolExecutor(len(cases) if chosen.healthy else chosen.jobs) as pool:
+    workers = len(cases) if chosen.healthy else chosen.jobs
+    # Forked workers would all choose the same ports.
+    with ProcessPoolExecutor(workers, get_context("spawn")) as pool:
         for result in pool.map(run, cases):
             results.append(result)
             is_shown = chosen.seed or result.harms

@@ -234,11 +234,8 @@ class ConnectedMaintenance:
                 attendant.begin()
                 await attendant.obeyed()
         except ClusterError as error:
-            repair = command_for(self._supervisor.config.name, "repair")
-            failure, error.hint = (
-                error,
-                f"{repair}; or {WRONG_MEMBER}" if was_down else WRONG_MEMBER,
-            )
+            repair = f"{command_for(self._supervisor.config.name, 'repair')}; or " * was_down
+            failure, error.hint = error, repair + WRONG_MEMBER
             await self._tracker.refresh()
         if hit := others.down(or_silent=failure is not None):
             failure = failure or ClusterError("it was restarted", hint=WRONG_MEMBER)
