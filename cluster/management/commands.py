@@ -133,9 +133,10 @@ class Commands:
             raise not_permitted(method, self.supervisor.config.name, kind, permitted)
 
     async def _call(self, method: str, params: Mapping[str, Any]) -> Result:
+        if method in METHODS:  # first, because only connected clusters have `plan`
+            self.check_method(method)
         if method not in self._handlers:
             raise BadRequest(f"unknown command {method!r}", data={"verbs": sorted(self._handlers)})
-        self.check_method(method)
         parsed = parse_params(method, params, METHODS[method].params)
         try:
             return await self._handlers[method](parsed)

@@ -36,7 +36,11 @@ def assert_left_alone(cluster: LiveCluster, reason: str, hint: str) -> None:
     row = cluster.node(NODE)
     ended = row["exit"]
     assert ended is not None
-    assert (row["state"], row["restarts"], row["hint"]) == ("failed", 0, hint)
+    assert (row["state"], row["restarts"], row["hint"]) == (
+        "failed",
+        0,
+        f"{hint} -c {cluster.name}",
+    )
     assert reason in ended["detail"]
     shown = cluster.home("status", "-c", cluster.name).stdout
     assert f"{ended['detail']}; next: {hint}" in shown

@@ -40,12 +40,14 @@ def test_overlapping_replaces_run_one_after_the_other(shared):
     since = shared.last_event()
     shared.client.slow(["n1", "n3"], fsync_ms=100)
 
-    commands = [shared.home.start("replace", "n2", "--timeout", "55s") for _ in range(2)]
+    commands = [shared.home.start("replace", e, "--timeout", "55s") for e in ("n2", "n3")]
     errors = [command.communicate(timeout=DEADLINE_S)[1] for command in commands]
     shared.client.heal()
 
     assert errors == ["", ""]
-    assert len(shared.events(since, "member.removed", "n2")) == 2
+    kinds = ["member.removed", "member.promoted"]
+    steps = [e for e in shared.client.events() if e["seq"] > since and e["type"] in kinds]
+    assert [each["type"] for each in steps] == kinds * 2
     assert_settles_at(shared, 3)
 
 

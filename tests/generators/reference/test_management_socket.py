@@ -34,6 +34,7 @@ CALLS: list[tuple[str, dict[str, Any]]] = [
     ("token", {}),
     ("resolve", {"selector": "all"}),
     ("logs", {"nodes": ["all"]}),
+    ("repair.pause", {}),
     ("pause", {"nodes": ["n1"]}),
     ("resume", {"nodes": ["n1"]}),
     ("partition", {"groups": [["n1"]]}),
@@ -50,8 +51,6 @@ CALLS: list[tuple[str, dict[str, Any]]] = [
     ("wait", {"condition": "leader"}),
     ("transfer", {"to": "leader"}),
     ("repair", {"dry_run": True}),
-    ("repair.pause", {}),
-    ("repair.resume", {}),
     ("promote", {"nodes": ["n1"]}),
     ("remove", {"nodes": ["paused"]}),
     ("replace", {"nodes": ["paused"]}),
@@ -67,10 +66,12 @@ CALLS: list[tuple[str, dict[str, Any]]] = [
     ("trace.open", {"name": "shell"}),
     ("traces", {}),
     ("trace.close", {"name": "shell"}),
+    ("repair.resume", {}),
 ]
 """A tour of all methods, except those that need real members, and `down`, which is the last."""
 REAL_ONLY = {"add", "defrag", "save", "restore", "recover", "install", "compact", "reconfigure"}
-REAL_ONLY |= {"plan"}
+CONNECTED_ONLY = {"plan"}
+REAL_ONLY |= CONNECTED_ONLY
 REAL_ONLY |= {name for name in METHODS if name.startswith(("snapshot.", "alarm.", "kv."))}
 
 
@@ -90,10 +91,12 @@ def test_page_has_every_method(client: ClusterClient) -> None:
     with pytest.raises(BadRequest) as caught:
         client.call("?")
 
-    assert METHODS.keys() == {*caught.value.data["verbs"]}
+    assert METHODS.keys() - CONNECTED_ONLY == {*caught.value.data["verbs"]}
+    with pytest.raises(BadRequest, match="is not a connected one"):
+        client.call("plan")
 
 
-@pytest.mark.parametrize("name", sorted(METHODS))
+@pytest.mark.parametrize("name", sorted(METHODS.keys() - CONNECTED_ONLY))
 def test_page_has_every_parameter(client: ClusterClient, name: str) -> None:
     with pytest.raises(BadRequest) as caught:
         client.call(name, **{"?": 0})
@@ -110,7 +113,7 @@ def test_page_has_every_route(client: ClusterClient) -> None:
 
 @pytest.mark.e2e
 def test_methods_answer_what_the_page_says(tmp_path: Path) -> None:
-    with Daemon(tmp_path) as daemon:
+    with Daemon(tmp_path, auto_repair=True) as daemon:
         answers = [(name, daemon.client.call(name, **params)) for name, params in CALLS]
         types = {event["type"] for event in daemon.client.events()}
         answers.append(("authenticate", daemon.client.authenticate("root", "secret")))

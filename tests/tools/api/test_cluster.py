@@ -146,7 +146,7 @@ def test_failpoint_is_named_as_the_cause_of_an_exit(c: Cluster) -> None:
     status = c["n2"].status
     assert status["exit"] is not None
     assert status["exit"]["detail"] == "a failpoint killed it"
-    assert status["hint"] == "conclave heal n2, then conclave start n2"
+    assert status["hint"] == "conclave heal n2 -c api, then conclave start n2 -c api"
 
 
 def test_wait_that_fails_shows_the_cluster_and_its_logs(c: Cluster) -> None:
