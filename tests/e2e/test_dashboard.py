@@ -325,11 +325,12 @@ def test_real_etcd_offers_only_the_faults_that_it_supports(
 
 
 def test_charts_have_a_legend_with_the_time_under_the_pointer(page: Page) -> None:
-    chart = page.get_by_role("img", name=re.compile(r"^Committed entries per second: \d+ entries"))
+    name = re.compile(r"^Committed entries per second: [\d\s]+ entries")  # such as 1 485
+    chart = page.get_by_role("img", name=name)
     chart.hover()
 
     expect(page.locator("#trend .values").first).to_have_text(
-        re.compile(r"^\d\d:\d\d:\d\d.*entries \d+$")
+        re.compile(r"^\d\d:\d\d:\d\d.*entries [\d\s]+$")
     )
     expect(page.locator("#trend .marks span")).to_have_text(["election", "no leader"])
     expect(page.locator("#trend .values").last).to_contain_text("over 50 ms")
