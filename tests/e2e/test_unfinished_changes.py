@@ -46,7 +46,7 @@ def test_overlapping_replaces_run_one_after_the_other(shared):
 
     assert errors == ["", ""]
     kinds = ["member.removed", "member.promoted"]
-    steps = [e for e in shared.client.events() if e["seq"] > since and e["type"] in kinds]
+    steps = [each for each in shared.client.events(since=since) if each["type"] in kinds]
     assert [each["type"] for each in steps] == kinds * 2
     assert_settles_at(shared, 3)
 
