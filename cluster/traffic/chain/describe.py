@@ -28,6 +28,7 @@ LAST_KEY: Final = "\U0010ffff"
 ITEMS_MAX: Final = 4
 """Comparisons, operations or keys of one message that are shown."""
 VERBS: Final = {
+    "KV/RangeStream": "range",  # a client chooses it by the server's version
     "KV/DeleteRange": "delete",
     "Lease/LeaseGrant": "grant",
     "Lease/LeaseRevoke": "revoke",
@@ -122,6 +123,13 @@ def describe_response(method: str, response: Any, key: bytes) -> Words:
     return Words() if describe is None else describe(response, key)
 
 
+def describe_range(response: Any, key: bytes, left_out: int = 0) -> Words:
+    """Return the words of a range's response, which lacks its last `left_out` keys."""
+    values = list[Value]()
+    text = _listed(_found(response, key, values, left_out), _revision(response).text)
+    return Words(text, values=tuple(values))
+
+
 def written_ranges(method: str, request: Any) -> tuple[tuple[str, str], ...]:
     """Return `Record.ranges` for a request; None = it is not decoded."""
     if request is None or method not in ("KV/DeleteRange", "KV/Txn"):
@@ -186,6 +194,11 @@ def _range(request: Any) -> Words:
         "serializable" * request.serializable,
     )
     return Words(text, request.key)
+
+
+def _streamed_range(request: Any) -> Words:
+    words = _range(request)
+    return words._replace(text=_listed(words.text, "streamed"))
 
 
 def _put(request: Any) -> Words:
@@ -267,7 +280,7 @@ def _of_name(request: Any) -> Words:
 
 REQUESTS: Final[Mapping[str, Callable[[Any], Words]]] = {
     "KV/Range": _range,
-    "KV/RangeStream": _range,
+    "KV/RangeStream": _streamed_range,
     "KV/Put": _put,
     "KV/DeleteRange": _delete,
     "KV/Txn": _txn,
@@ -300,10 +313,10 @@ def _revision(response: Any, _: bytes = b"") -> Words:
     return Words(f"rev {response.header.revision}")
 
 
-def _found(response: Any, key: bytes, values: list[Value]) -> str:
-    pairs = response.kvs
-    shown = _some([_pair(each, key, values) for each in pairs[:ITEMS_MAX]], len(pairs), ", ")
-    if response.count != len(pairs):
+def _found(response: Any, key: bytes, values: list[Value], left_out: int = 0) -> str:
+    sent = len(response.kvs) + left_out
+    shown = _some([_pair(each, key, values) for each in response.kvs[:ITEMS_MAX]], sent, ", ")
+    if response.count != sent:
         return _spaced(f"count {response.count}{':' * bool(shown)}", shown)
     return shown or "no key"
 
@@ -312,12 +325,6 @@ def _pair(pair: Any, key: bytes, values: list[Value]) -> str:
     created = f"create {pair.create_revision}" * (pair.create_revision != pair.mod_revision)
     facts = _listed(created, f"mod {pair.mod_revision}", f"lease {pair.lease:x}" * bool(pair.lease))
     return _spaced(_other(pair.key, key), _value(pair.value, values), f"({facts})")
-
-
-def _ranged(response: Any, key: bytes) -> Words:
-    values = list[Value]()
-    text = _listed(_found(response, key, values), _revision(response).text)
-    return Words(text, values=tuple(values))
 
 
 def _deleted(response: Any, _: bytes) -> Words:
@@ -362,7 +369,7 @@ def _leader(response: Any, _: bytes) -> Words:
 
 
 RESPONSES: Final[Mapping[str, Callable[[Any, bytes], Words]]] = {
-    "KV/Range": _ranged,
+    "KV/Range": describe_range,
     "KV/Put": _revision,
     "KV/DeleteRange": _deleted,
     "KV/Txn": _transacted,

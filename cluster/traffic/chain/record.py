@@ -18,9 +18,11 @@ from typing import Any, Final
 from conclave.cluster.model.trace import DROPPED, END, EVENT, PROGRESS, Outcome
 from conclave.cluster.traffic.call import BROKEN, Call, Message, Stage
 from conclave.cluster.traffic.chain.describe import (
+    ITEMS_MAX,
     KEY_BYTES_MAX,
     Words,
     describe_event,
+    describe_range,
     describe_request,
     describe_response,
     describe_watch,
@@ -32,6 +34,7 @@ from conclave.cluster.traffic.chain.describe import (
 )
 from conclave.cluster.traffic.chain.traces import Exchange, Traces, now_ms
 from conclave.cluster.traffic.writes.etcd import content_of, is_unchanged
+from conclave.node.proto import rpc
 from conclave.transport.grpc import Status
 from conclave.transport.grpc.message import Compressed
 
@@ -228,6 +231,42 @@ class UnknownRecording(Recording):
         super()._on_end(at_ms, outcome, error)
 
 
+class RangeStreamRecording(Recording):
+    """The messages are parts of one response. Only the last one has the header and the count."""
+
+    def __init__(self, call: Call, traces: Traces) -> None:
+        super().__init__(call, traces)
+        self._whole = rpc.RangeResponse()
+        """Has only the keys that the record shows."""
+        self._left_out = 0
+        self._is_decoded = True
+
+    def _on_response(self, at_ms: float, message: Message) -> None:
+        self._is_decoded &= message.content is not None
+        if not self._is_decoded:
+            super()._on_response(at_ms, Message(message.wire))
+            return
+        part, whole = message.content.range_response, self._whole
+        shown = part.kvs[: ITEMS_MAX - len(whole.kvs)]
+        whole.kvs.extend(shown)
+        self._left_out += len(part.kvs) - len(shown)
+        if part.HasField("header"):
+            whole.header.CopyFrom(part.header)
+            whole.count = part.count
+        self._last = Message.of(whole)
+
+    def _on_end(self, at_ms: float, outcome: Outcome, error: str) -> None:
+        """A client that has the last message need not wait for the status."""
+        if outcome == "cancelled" and self._whole.HasField("header"):
+            outcome = "ok"
+        super()._on_end(at_ms, outcome, error)
+
+    def _read(self, sent: Sent, response: Message) -> Words:
+        if response.content is None:
+            return super()._read(sent, response)
+        return describe_range(response.content, sent.words.key, self._left_out)
+
+
 class KeepAliveRecording(Recording):
     """Responses name their lease, and may overtake each other."""
 
@@ -355,6 +394,7 @@ class WatchRecording(Recording):
 
 RECORDINGS: Final = {
     WATCH: WatchRecording,
+    "KV/RangeStream": RangeStreamRecording,
     "Lease/LeaseKeepAlive": KeepAliveRecording,
     OBSERVE: ObserveRecording,
 }

@@ -16,14 +16,15 @@ from conclave.cluster.traffic.connection import NO_LINGER
 from conclave.cluster.traffic.etcd_json import HALF_CLOSE_S
 from conclave.node.client.etcd_client import CallFailed, EtcdClient
 from conclave.node.proto import rpc
-from conclave.transport.grpc import HalfClosed
-from tests.cluster.traffic.test_connection import HEALTH, by_hand, grpc_peers
+from conclave.transport.grpc import HalfClosed, MessageReceived
+from tests.cluster.traffic.test_connection import HEALTH, by_hand, grpc_peers, wait_until
 from tests.node.api.test_watch import Watching
 from tests.support.api_client import ApiClient
 from tests.support.gateway_client import GatewayClient
 from tests.support.proxy import DEADLINE_S, HOST, ServedProxy
 
 BOTH = pytest.mark.parametrize("connect", [ApiClient, GatewayClient], ids=["grpc", "json"])
+RANGE_STREAM = "/etcdserverpb.KV/RangeStream"
 SECRET = "correct-horse"
 
 
@@ -62,6 +63,46 @@ def test_values_are_listed_with_their_whole_size(proxy, client, connect):
 
     values = [it for r in proxy.records() for it in (*r.request_values, *r.response_values)]
     assert (len(values), len(set(values)), values[0].size) == (3, 1, 100)
+
+
+@pytest.mark.parametrize(
+    "options", [{}, {"limit": 3}, {"limit": 25}, {"count_only": True}, {"key": b"kz"}]
+)
+def test_streamed_range_has_the_record_of_a_range(proxy, client, options):
+    for number in range(40):
+        client.put(rpc.PutRequest(key=b"k%02d" % number, value=b"v" * 50_000))
+    request = rpc.RangeRequest(**{"key": b"k", "range_end": b"l", **options})
+
+    client.range(request)
+    client.range_stream(request)
+
+    wait_until(lambda: [it.outcome for it in proxy.records()[40:]] == ["ok", "ok"])
+    whole, streamed = proxy.records()[-2:]
+    assert (streamed.verb, streamed.request) == ("range", f"{whole.request}, streamed")
+    for field in ("key", "outcome", "response", "response_values", "revision"):
+        assert getattr(streamed, field) == getattr(whole, field)
+
+
+@pytest.mark.parametrize(
+    ("last", "outcome", "response"),
+    [
+        ({"header": {"revision": 7}, "count": 1}, "ok", '"v" (mod 0), rev 7'),
+        ({}, "cancelled", ""),
+    ],
+)
+def test_cancelled_range_stream_is_ok_after_its_last_message(tmp_path, last, outcome, response):
+    part = rpc.RangeStreamResponse(range_response={"kvs": [{"key": b"k", "value": b"v"}], **last})
+    with grpc_peers(tmp_path) as (service, member, proxy):
+        call = service.codec.start(RANGE_STREAM)
+        service.codec.send(call, rpc.RangeRequest(key=b"k").SerializeToString())
+        service.flush()
+        member.codec.send(member.until(MessageReceived).call_id, part.SerializeToString())
+        member.flush()
+        service.until(MessageReceived)
+        service.codec.cancel(call)
+        service.flush()
+
+        assert proxy.until("range", outcome).response == response
 
 
 def test_error_of_the_member_is_recorded(proxy, client):

@@ -100,6 +100,20 @@ def write(direct, *keys):
         direct.put(rpc.PutRequest(key=key))
 
 
+@GRPC
+@pytest.mark.parametrize(("fault", "error"), [("pause", None), ("reject", TIMED_OUT)])
+def test_point_of_a_range_is_also_that_of_a_streamed_one(proxy, service, later, fault, error):
+    request = rpc.RangeRequest(key=b"k")
+    proxy.set_trap(fault, "range", "k")
+
+    result = later(call, service, "/etcdserverpb.KV/RangeStream", request)
+
+    assert held(proxy) == "k"
+    assert not result.done()
+    proxy.release_trap()
+    assert result.result() == error
+
+
 # Unary calls.
 
 
