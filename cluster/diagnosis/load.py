@@ -33,6 +33,7 @@ STALLS_MAX: Final = 25.0
 """A load delays a read at most about so many times as long as a ping. More has another cause."""
 UNEVEN: Final = 2.0
 """One member is named if it has so many times the traffic of each other."""
+RANGES: Final = ("Range", "RangeStream")
 
 
 def find(seen: Signals, earlier: Sequence[Finding]) -> Iterator[Finding]:
@@ -125,7 +126,10 @@ def _overload(seen: Signals, members: list[Member], busiest: Member, delay_ms: f
         step = f"slow down {caller.client}"
     advice = {
         "Authenticate": ". Each login checks a password, so a client should keep its token",
-        "Range": ". A range costs less with fewer keys and no sorting, and a watch may replace it",
+        **dict.fromkeys(
+            RANGES,
+            ". A range costs less with fewer keys and no sorting, and a watch may replace it",
+        ),
         "Watch": ". Watchers can share one watch, or watch fewer keys",
     }
     subject = "it" if len(members) == 1 else "the cluster"
@@ -159,10 +163,9 @@ def _main_request(member: Member) -> str:
         return "Watch"
     sent = member.count(lambda each: each.sent_bytes)
     is_expensive = max(_traffic(member), member.rate(lambda e: e.puts) / HEAVY_REQUESTS) < 1
-    if requests["Range"] and (
-        is_expensive or sent / HEAVY_BYTES > requests.total() / HEAVY_REQUESTS
-    ):
-        return "Range"
+    read = max(RANGES, key=lambda method: requests[method])
+    if requests[read] and (is_expensive or sent / HEAVY_BYTES > requests.total() / HEAVY_REQUESTS):
+        return read
     return next((name for name, _ in requests.most_common(1)), "Watch" if events else "Snapshot")
 
 

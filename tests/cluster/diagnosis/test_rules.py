@@ -285,6 +285,15 @@ def test_load_names_the_request_and_its_client():
     }
 
 
+def test_streamed_ranges_are_the_load_beside_more_frequent_writes():
+    streams = {**RANGES, "requests": {"RangeStream": 50, "Range": 5, "Put": 70}}
+
+    (cause,) = causes(samples(n3={**streams, **reads(30), "pings_ms": [1, 20] * 3}))
+
+    assert cause["details"] == {"request": "RangeStream"}
+    assert "a watch may replace it" in cause["next"]
+
+
 def test_logins_are_the_load_if_each_request_has_one():
     requests = {"requests": {"Authenticate": 20, "Range": 21}, "cpu_ms": 1500}
 
