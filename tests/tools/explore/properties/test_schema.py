@@ -118,7 +118,7 @@ def test_type_of_kubernetes_changes_as_a_whole():
     schema = object_of(
         limits=object_of(limits=map_of(QUANTITY), requests=map_of(QUANTITY)),
         tolerations=list_of(type_with("effect key operator value")),
-        mounts=list_of(type_with("mountPath name subPath")),
+        mounts=list_of(type_with("mountPath name subPath bindMountOptions")),
     )
 
     specs = specs_after(schema, {})
@@ -131,13 +131,14 @@ def test_type_of_kubernetes_changes_as_a_whole():
 
 def test_field_of_a_pod_spec_that_is_not_valid_by_itself_has_no_edit():
     container = object_of("name", name=TEXT, image=TEXT, volumeMounts=list_of(TEXT))
-    pod = type_with("dnsPolicy tolerations nodeName retention")
+    pod = type_with("dnsPolicy tolerations nodeName schedulingGroup retention")
     pod["properties"]["containers"] = list_of(container)
 
     specs = specs_after(pod, {"containers": [{"name": "a"}]})
 
     assert {name for name, edits in specs.items() if not edits} == {
         "nodeName",
+        "schedulingGroup",
         "containers[0].name",
     }
     assert specs["retention"][0]["retention"] == "test-retention-1"

@@ -109,7 +109,8 @@ OTHER_FIELDS: Final = {
     " csi downwardAPI ephemeral fc flexVolume flocker gcePersistentDisk gitRepo glusterfs image"
     " iscsi nfs persistentVolumeClaim photonPersistentDisk portworxVolume projected quobyte rbd"
     " scaleIO secret storageos vsphereVolume",
-    "mountPath name subPath": "mountPropagation readOnly recursiveReadOnly subPathExpr",
+    "mountPath name subPath": "bindMountOptions mountPropagation readOnly recursiveReadOnly"
+    " subPathExpr",
     "containerPort hostPort": "hostIP name protocol",
     "nodePort port targetPort": "appProtocol name protocol",
 }
@@ -117,9 +118,10 @@ OTHER_FIELDS: Final = {
 CONTAINER: Final = "image name volumeMounts"
 SERVICE_SPEC: Final = "clusterIP ports selector"
 PARTS: Final[Mapping[str, str]] = {
-    "containers dnsPolicy tolerations": "activeDeadlineSeconds ephemeralContainers hostUsers"
-    " hostname hostnameOverride nodeName os overhead preemptionPolicy priority readinessGates"
-    " resourceClaims restartPolicy schedulingGates serviceAccount setHostnameAsFQDN subdomain",
+    "containers dnsPolicy tolerations": "activeDeadlineSeconds ephemeralContainers"
+    " evictionResponders hostUsers hostname hostnameOverride nodeName os overhead preemptionPolicy"
+    " priority readinessGates resourceClaims restartPolicy schedulingGates schedulingGroup"
+    " serviceAccount setHostnameAsFQDN subdomain",
     CONTAINER: "name resizePolicy restartPolicy restartPolicyRules terminationMessagePolicy"
     " volumeDevices",
     SERVICE_SPEC: "allocateLoadBalancerNodePorts clusterIP clusterIPs externalIPs externalName"
