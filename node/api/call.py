@@ -162,6 +162,10 @@ class Method:
 class ResponseSender(Protocol):
     """Sends the answers of calls: a `GrpcServer`, or the JSON gateway."""
 
+    @property
+    def buffered_total(self) -> int:
+        """Bytes of all calls that wait for gRPC's flow control."""
+
     def reply(self, call_id: int, message: bytes) -> None:
         """End a unary call with its response."""
 

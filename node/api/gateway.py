@@ -151,6 +151,11 @@ class GatewayConnection:
         return self
 
     @property
+    def buffered_total(self) -> int:
+        """HTTP/1.1 has no flow control of its own."""
+        return 0
+
+    @property
     def transport(self) -> asyncio.Transport | None:
         """The connection to the client; None = it has disconnected."""
         return self._responder.transport

@@ -32,7 +32,7 @@ from conclave.node.api.lock import Lock
 from conclave.node.api.lock_waiters import LockWaiters
 from conclave.node.api.maintenance import Maintenance, SnapshotStream
 from conclave.node.api.member import Member
-from conclave.node.api.range_stream import RangeStream
+from conclave.node.api.range_stream import HeldPages, RangeStream
 from conclave.node.api.reflection import ReflectionStream
 from conclave.node.api.request_checks import RequestChecks
 from conclave.node.api.timed_call import TimedCall, TimedStreamCall
@@ -76,7 +76,8 @@ class Services:
         lease = Lease(member, rng)
         maintenance = Maintenance(member)
         self._add_unary(KV, "Range", self._kv.range, learner=True)  # if serializable
-        self._add_stream(KV, "RangeStream", Kind.SERVER_STREAM, partial(RangeStream, member))
+        range_stream = partial(RangeStream, member, HeldPages())
+        self._add_stream(KV, "RangeStream", Kind.SERVER_STREAM, range_stream)
         self._add_unary(KV, "Put", self._kv.put)
         self._add_unary(KV, "DeleteRange", self._kv.delete_range)
         self._add_unary(KV, "Txn", self._kv.txn)

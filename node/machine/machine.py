@@ -339,11 +339,6 @@ class Machine:
         self.tally.ranges += 1
         return Corrupt() if self.corrupt else paging.read(self._keyspace, keys_max, bytes_max)
 
-    def count_page(self, paging: Paging, keys_max: int) -> Page | Refusal:
-        """Count the keys of the next page without reading them. Refuses like `range`."""
-        self.tally.ranges += 1
-        return Corrupt() if self.corrupt else paging.count(self._keyspace, keys_max)
-
     def begin_txn(self, request: rpc.TxnRequest, by: Credential | None = None) -> Reading | Refusal:
         """Begin to answer a txn for which `validate.is_read_only` is true. Refuses like `range`.
 

@@ -28,8 +28,10 @@ class Page(msgspec.Struct, frozen=True, gc=False):
     """Consecutive keys of a range."""
 
     key_values: bytes
-    """Field 2 of RangeResponse for each key. Empty if keys are only counted."""
+    """Field 2 of RangeResponse for each key."""
     keys: int
+    more: bool
+    """A further key was seen. At an old revision, one may follow without that."""
 
 
 class Paging:
@@ -55,13 +57,14 @@ class Paging:
         self.revision = request.revision if request.revision > 0 else newest
 
     @property
-    def ended(self) -> bool:
-        """Whether no key is left."""
-        return self._at is None
+    def next_key(self) -> bytes | None:
+        """The start of the next page; None = no key is left."""
+        return self._at
 
     def read(self, keyspace: Keyspace, keys_max: int, bytes_max: int) -> Page | Refusal:
         """Read up to `keys_max` keys. The page ends with the key that reaches `bytes_max`.
-        At an old revision it may end earlier, even without any key.
+        At an old revision it may end earlier, even without any key. A page of 0 keys only looks for
+        the next one.
 
         Refuses with FutureRevision, Compacted.
         """
@@ -70,10 +73,10 @@ class Paging:
             return refusal
         key_values: list[bytes] = []
         size = 0
-        at = None
+        at, more = None, False
         for key, record in self._versions(keyspace):
-            if not record or (key_values and (len(key_values) == keys_max or size >= bytes_max)):
-                at = key[1:]
+            if not record or len(key_values) == keys_max or size >= bytes_max:
+                at, more = key[1:], bool(record)
                 break
             key_value = (
                 history.without_value(key[1:], record)
@@ -83,21 +86,7 @@ class Paging:
             key_values.append(key_value)
             size += len(key_value)
         self._at = at
-        return Page(b"".join(key_values), len(key_values))
-
-    def count(self, keyspace: Keyspace, keys_max: int) -> Page | Refusal:
-        """Count up to `keys_max` keys. Refuses like `read`."""
-        refusal = keyspace.check_stored(self.revision)
-        if refusal is not None:
-            return refusal
-        count, at = 0, None
-        for key, record in self._versions(keyspace):
-            if not record or count == keys_max:
-                at = key[1:]
-                break
-            count += 1
-        self._at = at
-        return Page(b"", count)
+        return Page(b"".join(key_values), len(key_values), more)
 
     def _versions(self, keyspace: Keyspace) -> Iterator[Version]:
         if self._at is None:

@@ -9,7 +9,8 @@ from typing import Any
 import grpc  # type: ignore[import-untyped]
 import pytest
 
-from conclave.node.api.range_stream import PAGE_BYTES, PAGE_KEYS
+from conclave.node.api import range_stream
+from conclave.node.api.range_stream import PAGE_KEYS
 from conclave.node.proto import rpc
 from conclave.transport.grpc import CallEnded, MessageReceived
 from conclave.transport.http2.limits import Limits
@@ -92,16 +93,57 @@ def test_messages_merged_are_the_answer_of_range(
     assert merged(parts) == client.range(request)
     assert [part.HasField("header") for part in parts] == [False] * (len(parts) - 1) + [True]
     assert not any(part.more or part.count for part in parts[:-1])
+    assert len(parts) == 1 or all(part.kvs for part in parts)
 
 
-def test_pages_are_bounded_by_keys_and_by_bytes(served: ServedMember, client: ApiClient) -> None:
+@pytest.mark.parametrize(
+    ("limit", "keys"),
+    [(1, [1]), (10, [10]), (11, [10, 1]), (500, [10, 20, 40, 80, 160, 190]), (-1, [KEYS])],
+)
+def test_message_that_fills_the_limit_has_the_header(
+    served: ServedMember, client: ApiClient, limit: int, keys: list[int]
+) -> None:
+    """kube-apiserver reads no further message. The numbers of keys are etcd's."""
     fill(served, client)
-    assert max(len(part.kvs) for part in chunks(client, ALL)) == PAGE_KEYS
 
-    fill(served, client, keys=300, value=b"v" * 2000)
-    sizes = [part.ByteSize() for part in chunks(client, rpc.RangeRequest(key=b"k", range_end=b"l"))]
-    assert len(sizes) > 4
-    assert max(sizes) < PAGE_BYTES + 3000
+    parts = chunks(client, rpc.RangeRequest(key=b"k", range_end=b"l", limit=limit))
+
+    assert [len(part.kvs) for part in parts] == keys
+    assert parts[-1].header.revision == served.member.machine.revision
+    assert (parts[-1].more, parts[-1].count) == (limit > 0, KEYS)
+
+
+@pytest.mark.parametrize("limit", [0, 10, 11])
+def test_last_keys_of_a_past_revision_wait_for_the_end_of_the_scan(
+    served: ServedMember, client: ApiClient, limit: int
+) -> None:
+    fill(served, client, keys=10)
+    revision = served.member.machine.revision
+    fill(served, client)
+
+    [part] = chunks(
+        client, rpc.RangeRequest(key=b"k", range_end=b"l", revision=revision, limit=limit)
+    )
+
+    assert (len(part.kvs), part.HasField("header"), part.more, part.count) == (10, True, False, 10)
+
+
+def test_messages_of_large_values_fit_the_default_limit_of_clients(
+    served: ServedMember, client: ApiClient
+) -> None:
+    fill(served, client, keys=18, value=b"v" * 900_000)
+
+    assert [len(part.kvs) for part in chunks(client, ALL)] == [4, 4, 2, 4, 1, 2, 1]
+
+
+def test_messages_end_early_while_the_member_holds_too_much(
+    served: ServedMember, client: ApiClient, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(range_stream, "HELD_BYTES_MAX", 500_000)
+    fill(served, client, keys=10, value=b"v" * 200_000)
+
+    for _ in range(2):  # the first stream leaves nothing behind
+        assert [len(part.kvs) for part in chunks(client, ALL)] == [3, 3, 3, 1]
 
 
 @pytest.mark.parametrize(

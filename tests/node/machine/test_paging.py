@@ -65,24 +65,18 @@ def test_pages_together_are_the_range_at_its_beginning(
     )
     whole = rpc.RangeResponse.FromString(answered(replica.machine.range(request)).body)
 
-    paging, counting = (Paging(request, replica.machine.revision) for _ in range(2))
+    paging = Paging(request, replica.machine.revision)
     found = b""
-    counted = 0
     pages = iter([*between, *[[]] * 20])
-    while not paging.ended:
+    while paging.next_key is not None:
         page = page_of(replica.machine.next_page(paging, keys_max, bytes_max))
         assert page.keys <= keys_max
         found += page.key_values
-        if not counting.ended:
-            counted += page_of(replica.machine.count_page(counting, keys_max)).keys
+        assert page.more == (len(rpc.RangeResponse.FromString(found).kvs) < whole.count)
         do(replica, next(pages))
         replica.compact_some()
 
-    assert counting.ended or counted < whole.count
-    while not counting.ended:
-        counted += page_of(replica.machine.count_page(counting, keys_max)).keys
     assert list(rpc.RangeResponse.FromString(found).kvs) == list(whole.kvs)
-    assert counted == whole.count
 
 
 @pytest.mark.parametrize("recreated", [1, 2 * STEP_KEYS])
@@ -106,7 +100,7 @@ def test_pages_scan_an_empty_table_again_only_for_its_new_keys(
         replica.put(b"other")
     assert [lo for lo in starts if lo.startswith(CURRENT)] == [CURRENT + b"k"]
     do(replica, [(key, b"new") for key in keys[-recreated:]])
-    while not paging.ended:
+    while paging.next_key is not None:
         found += page_of(replica.machine.next_page(paging, 10, BYTES_MAX)).key_values
 
     pairs = [(each.key, each.value) for each in rpc.RangeResponse.FromString(found).kvs]
@@ -119,7 +113,7 @@ def test_page_is_full_by_bytes_behind_the_key_that_fills_it() -> None:
     paging = Paging(rpc.RangeRequest(key=b"a", range_end=b"\0"), replica.machine.revision)
 
     sizes = []
-    while not paging.ended:
+    while paging.next_key is not None:
         sizes.append(page_of(replica.machine.next_page(paging, 100, 150)).keys)
 
     assert sizes == [2, 2, 2, 1]
@@ -138,11 +132,7 @@ def test_compaction_ends_the_reading_only_above_its_revision() -> None:
     assert page_of(replica.machine.next_page(paging, 2, BYTES_MAX)).keys == 2
 
     replica.compact(paging.revision + 1)
-    for outcome in (
-        replica.machine.next_page(paging, 1, BYTES_MAX),
-        replica.machine.count_page(paging, 1),
-    ):
-        assert isinstance(outcome, Compacted)
+    assert isinstance(replica.machine.next_page(paging, 1, BYTES_MAX), Compacted)
 
 
 @pytest.mark.parametrize("revision", [3, 99])
@@ -152,4 +142,4 @@ def test_future_revision_is_refused(revision: int) -> None:
     paging = Paging(rpc.RangeRequest(key=b"a", revision=revision), replica.machine.revision)
 
     assert isinstance(replica.machine.next_page(paging, 1, BYTES_MAX), FutureRevision)
-    assert not paging.ended
+    assert paging.next_key is not None

@@ -133,7 +133,7 @@ def test_pages_at_an_old_revision_stay_short() -> None:
     paging = Paging(rpc.RangeRequest(**EVERY, revision=2), machine.revision)
 
     pages = []
-    while not paging.ended:
+    while paging.next_key is not None:
         pages.append(calls_of(lambda: machine.next_page(paging, 500, 1 << 20)))
 
     assert sum(page.keys for _, page in pages) == 100
