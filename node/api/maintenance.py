@@ -227,6 +227,8 @@ class SnapshotStream(Stream):
         self._call = call
         self._index = -1
         self._backup: Backup | None = None
+        self._blob = b""
+        """The beginning of the next blob. As in etcd, only the file's last blob is short."""
         self._ready = False
         self._paused = False
         self._stalled_s = 0.0
@@ -325,14 +327,17 @@ class SnapshotStream(Stream):
                 self._respond(0, backup.digest)
                 self._call.finish()
                 return
-            blob = backup.read(BLOB_BYTES)
+            piece = backup.read(BLOB_BYTES - len(self._blob))
             if backup.is_lost:
                 self._call.fail(SNAPSHOT_LOST)
                 return
-            if not blob:
+            if not piece:
                 self._convert(backup)
                 return
-            self._respond(backup.remaining, blob)
+            self._blob += piece
+            if len(self._blob) == BLOB_BYTES or not backup.remaining:
+                blob, self._blob = self._blob, b""
+                self._respond(backup.remaining, blob)
         self._schedule(self._send)
 
     def _respond(self, remaining: int, blob: bytes) -> None:

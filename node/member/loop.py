@@ -54,8 +54,8 @@ DISK_BYTES_PER_SECOND = 10 << 20
 """Assumed speed of a slow disk. Queued writes get this time before the disk counts as stalled."""
 COMPACT_RECORDS = 256
 """Records that one slice of a compaction reads."""
-CATCH_UP_EVENTS = 1_000
-"""Old events that watchers read at a time."""
+CATCH_UP_REVISIONS = 1_000
+"""Old revisions in one response to a watcher, as in etcd."""
 
 
 @dataclass(slots=True)
@@ -464,7 +464,7 @@ class Loop:
 
     def _send_events(self) -> None:
         hub = self._parts.hub
-        hub.catch_up(CATCH_UP_EVENTS)
+        hub.catch_up(CATCH_UP_REVISIONS)
         if output := hub.take_output():
             self._outputs.deliver(output)
 

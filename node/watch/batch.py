@@ -25,7 +25,7 @@ SHARED_EVENTS_MAX = 1_500
 """Later events of a batch are joined to pieces. Copying or freeing a million separate ones would be
 one long step."""
 JOINED_BYTES_MAX = 16 << 10
-"""Size of such a piece. Fragments of a response are cut between pieces."""
+"""Size of such a piece."""
 
 
 class Found:
@@ -97,24 +97,28 @@ class Batch:
     def collect(
         self,
         events: Iterable[Event],
-        events_max: int,
+        revisions_max: int,
         postpone: Callable[[Audience], Job],
         kept: Audience | None = None,
     ) -> Job:
-        """Read about `events_max` events, or more to complete a revision.
+        """Read events until the batch is full, or `revisions_max` revisions have changed watched
+        keys. As in etcd, such a revision counts even if a filter removes its events.
 
         `postpone` has to remove the watchers of an audience from the index. `kept` is never
         postponed.
         """
-        revision = 0
+        revision = watched_revision = revisions = 0
         for count, event in enumerate(events):
-            if count and event.revision != revision and (count >= events_max or self._full):
+            if count and event.revision != revision and (revisions >= revisions_max or self._full):
                 self.end = event.revision
                 return
             revision = event.revision
             self._size += len(event.kv)
             encoded: dict[bool, bytes] = {}
             for audiences in self._index.at(event.key):
+                if audiences and watched_revision != revision:
+                    watched_revision = revision
+                    revisions += 1
                 yield self._add(event, audiences, encoded, join=count >= SHARED_EVENTS_MAX)
             while self._held_bytes > HELD_BYTES_MAX and len(self.found) > 1:
                 audience = next(each for each in reversed(self.found) if each is not kept)

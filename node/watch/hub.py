@@ -49,8 +49,8 @@ from conclave.node.watch.stream import FRAGMENT_BYTES_MAX, Stream
 from conclave.node.watch.watcher import Audience, Watcher, WatcherIndex
 
 CATCH_UP_WATCHERS_MAX = 1024
-BATCH_EVENTS = 1_000
-"""Events that synced watchers read from the history at a time."""
+BATCH_REVISIONS = 1_000
+"""Revisions that synced watchers get from the history at a time."""
 PROGRESS_NOTIFY_TICKS = 60_000
 
 
@@ -221,17 +221,17 @@ class WatchHub:
 
     # Jobs.
 
-    def catch_up(self, events_max: int) -> bool:
+    def catch_up(self, revisions_max: int) -> bool:
         """Continue the unfinished jobs, and the replay. Returns True if there is more to do.
 
-        A replay reads about `events_max` events. At most one ends in a call, so that a compaction
-        can come between two of them.
+        A replay sends up to `revisions_max` revisions. At most one ends in a call, so that a
+        compaction can come between two of them.
         """
         if self._jobs:
             self._cost = 0
             self._run_jobs()
         if self._replay is None and self._behind:
-            self._replay = self._replay_next_group(events_max)
+            self._replay = self._replay_next_group(revisions_max)
         if self._replay is not None:
             self._continue_replay(self._replay)
         return self.busy
@@ -319,7 +319,7 @@ class WatchHub:
     def _send_batch(self, events: Iterable[Event], first: int, end: int) -> Job:
         """Send the events of the revisions `[first, end)`, or of the first ones of them."""
         batch = Batch(self._synced, self._history.previous_kv, end)
-        yield from batch.collect(events, BATCH_EVENTS, partial(self._postpone, first))
+        yield from batch.collect(events, BATCH_REVISIONS, partial(self._postpone, first))
         header = self._header(batch.end - 1) if batch.found else b""
         for audience in list(batch.found):
             found = batch.found.pop(audience)  # freed in this step, not all at the end
@@ -361,7 +361,7 @@ class WatchHub:
 
     # Events for watchers that are behind.
 
-    def _replay_next_group(self, events_max: int) -> Job:
+    def _replay_next_group(self, revisions_max: int) -> Job:
         """Serve the first watcher of the queue, and others that need the same part of the
         history."""
         group = self._next_group()
@@ -385,7 +385,7 @@ class WatchHub:
                 yield index.discard(watcher)
 
         # The others may need nothing of this batch. Without the oldest, it would repeat for ever.
-        yield from batch.collect(events, events_max, postpone, index.audiences[oldest.selection])
+        yield from batch.collect(events, revisions_max, postpone, index.audiences[oldest.selection])
         header = self._header(self.revision)
         for watcher in group:
             found = batch.found.get(index.audiences[watcher.selection])

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from conclave.node.machine.answer import Event
-from conclave.node.machine.wire import as_field_3, field, varint
+from conclave.node.machine.wire import as_field_3, field, read_varint, varint
 
 # Encoded fields of WatchResponse; `_DELETE` is the type of an Event, `_EVENTS` a field number.
 _CREATED = b"\x18\x01"
@@ -58,20 +58,36 @@ def with_events(header: bytes, watcher_id: int, events: Sequence[bytes]) -> byte
 
 
 def fragments(
-    header: bytes, watcher_id: int, events: Sequence[bytes], part_bytes_max: int
+    header: bytes, watcher_id: int, pieces: Sequence[bytes], part_bytes_max: int
 ) -> Iterator[bytes]:
-    """Responses with events in fragments of about `part_bytes_max`.
+    """Responses with events in fragments below `part_bytes_max`. A piece has one event or more.
 
     Each fragment has at least one event. All but the last are marked as fragments.
+    Source: etcd server/etcdserver/api/v3rpc/watch.go (sendFragments).
     """
     head = header + watch_id(watcher_id)
-    first, size = 0, len(head)
-    for place, event in enumerate(events):
-        if place > first and size + len(event) >= part_bytes_max:
-            yield b"".join((head, _FRAGMENT, *events[first:place]))
-            first, size = place, len(head)
-        size += len(event)
-    yield b"".join((head, *events[first:]))
+    if len(head) + sum(map(len, pieces)) < part_bytes_max:
+        yield b"".join((head, *pieces))
+        return
+    room_max = part_bytes_max - len(head) - len(_FRAGMENT)
+    events: list[bytes] = []
+    room = room_max
+    for piece in pieces:
+        for event in (piece,) if len(piece) < room else _events_of(piece):
+            if events and len(event) >= room:
+                yield b"".join((head, _FRAGMENT, *events))
+                events, room = [], room_max
+            events.append(event)
+            room -= len(event)
+    yield b"".join((head, *events))
+
+
+def _events_of(piece: bytes) -> Iterator[bytes]:
+    start = 0
+    while start < len(piece):
+        size, body = read_varint(memoryview(piece), start + 1)
+        yield piece[start : body + size]
+        start = body + size
 
 
 def event_field(event: Event, previous_kv: bytes | None) -> bytes:

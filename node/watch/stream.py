@@ -69,14 +69,14 @@ class Stream:
         return True
 
     def refusal(self, request: rpc.WatchCreateRequest) -> str:
-        """Return why a create request must be refused, or ""."""
+        """Return why a create request must be refused, or "". The checks have etcd's order."""
+        if request.start_revision < 0:
+            return response.COMPACTED
         lo, hi = watched_interval(request)
         if hi is not None and hi <= lo:
             return response.EMPTY_INTERVAL
         if request.watch_id and request.watch_id in self.watchers:
             return response.DUPLICATE_ID
-        if request.start_revision < 0:
-            return response.COMPACTED
         return ""
 
     def free_id(self) -> int:

@@ -28,7 +28,8 @@ def test_conversion_may_take_longer_than_the_timeout(served, client, slow_conver
         content = b"".join(own.snapshot())
 
     assert sha256(content[:-32]).digest() == content[-32:]
-    assert steps[0].done < steps[-1].done
+    prepared = [step.done for step in steps if step.activity != progress.RECEIVING]
+    assert prepared[0] < prepared[-1]
 
 
 def test_other_clients_get_a_blob_in_each_response(client, slow_conversion):

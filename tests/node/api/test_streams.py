@@ -81,6 +81,16 @@ def test_cancelled_stream_is_released(served: ServedMember, streamer: ApiClient,
     served.wait(lambda: served.member.open_watches == 0)
 
 
+def test_only_the_last_blob_of_a_snapshot_is_short(client: ApiClient) -> None:
+    for number in range(4):  # several rounds of the conversion
+        client.put(b"big%d" % number, bytes(300_000))
+
+    *full, last, digest = messages(client.stream(SNAPSHOT, [b""]), rpc.SnapshotResponse)
+
+    assert {len(response.blob) for response in full} == {32 << 10}
+    assert (last.remaining_bytes, len(digest.blob)) == (0, 32)
+
+
 def test_snapshot_outlives_the_leader(served: ServedMember, streamer: ApiClient) -> None:
     for number in range(16):  # more than the sockets hold
         streamer.put(b"big%d" % number, bytes(1_000_000))
@@ -164,10 +174,10 @@ def test_large_deletion_is_one_message(streamer: ApiClient) -> None:
         watching.create(
             rpc.WatchCreateRequest(key=b"k", range_end=b"l", prev_kv=True, start_revision=revision)
         )
-        deleted, after = next(watching.responses), next(watching.responses)
+        *deleted, after = next(watching.responses).events
 
-    assert [each.prev_kv.key for each in deleted.events] == [b"k%05d" % n for n in range(6_000)]
-    assert after.events[0].kv.key == b"k-last"
+    assert [each.prev_kv.key for each in deleted] == [b"k%05d" % n for n in range(6_000)]
+    assert after.kv.key == b"k-last"
 
 
 @pytest.fixture

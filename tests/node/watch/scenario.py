@@ -4,7 +4,7 @@
     create STREAM [KEY [END]] [start=N] [id=N] [prev] [progress] [fragment] [noput] [nodelete]
     cancel STREAM ID      progress STREAM      odd STREAM
     pause STREAM          resume STREAM        close STREAM
-    catch-up EVENTS       tick N               install (all that was not published yet)
+    catch-up REVISIONS    tick N               install (all that was not published yet)
     quiet COMMAND …       a command of the machine whose events are not published
     put, delete, txn, compact, grant, revoke, slice: see tests/node/machine/scenario
 

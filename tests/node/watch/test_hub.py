@@ -172,9 +172,9 @@ class Promises(RuleBasedStateMachine):
     def tick(self) -> None:
         self.hub.tick(TICKS)
 
-    @rule(events_max=st.integers(1, 3))
-    def catch_up(self, events_max: int) -> None:
-        self.hub.catch_up(events_max)
+    @rule(revisions_max=st.integers(1, 3))
+    def catch_up(self, revisions_max: int) -> None:
+        self.hub.catch_up(revisions_max)
 
     @rule()
     def take(self) -> None:
@@ -382,6 +382,36 @@ def test_stream_that_gets_much_in_one_turn_catches_up_in_the_next() -> None:
     turns.append(hub.take_output())
     seen = [revision for turn in turns for revision in events_of(turn)]
     assert seen == list(range(2, 2 + count))
+
+
+def test_catching_up_counts_the_revisions_of_watched_keys() -> None:
+    replica = Replica()
+    for _ in range(3):
+        replica.put(b"a")
+        replica.put(b"aa")
+        replica.put(b"other")
+        replica.delete(b"a", b"b")
+    hub = new_hub(replica)
+    request = rpc.WatchCreateRequest(key=b"a", range_end=b"b", start_revision=1)
+    hub.handle(hub.open_stream(), rpc.WatchRequest(create_request=request))
+    hub.take_output()
+
+    assert hub.catch_up(5)
+    assert events_of(hub.take_output()) == [2, 3, 5, 5, 6, 7]
+
+
+@pytest.mark.parametrize("range_end", [b"", b"a"])
+def test_negative_start_is_the_first_reason_for_a_refusal(range_end: bytes) -> None:
+    hub = new_hub(Replica())
+    stream = hub.open_stream()
+    for request in (
+        rpc.WatchCreateRequest(key=b"b", watch_id=7),
+        rpc.WatchCreateRequest(key=b"b", range_end=range_end, watch_id=7, start_revision=-1),
+    ):
+        hub.handle(stream, rpc.WatchRequest(create_request=request))
+
+    _, refusal = hub.take_output()[-1]
+    assert rpc.WatchResponse.FromString(refusal).cancel_reason.endswith("has been compacted")
 
 
 def test_catching_up_is_bounded_by_bytes() -> None:
