@@ -175,13 +175,16 @@ class Observer(Stream):
             return
         found = rpc.RangeResponse.FromString(outcome.body).kvs
         if found:
-            self._send_leader(found[0], outcome.revision)
-            self._watched = found[0].key
-            self._watch(rpc.WatchCreateRequest(key=found[0].key), outcome.revision + 1)
+            self._follow(found[0], outcome.revision)
         else:
             self._watched = b""
             any_put = rpc.WatchCreateRequest(key=self._prefix, range_end=prefix_end(self._prefix))
             self._watch(any_put, outcome.revision)
+
+    def _follow(self, leader: kv.KeyValue, revision: int) -> None:
+        self._send_leader(leader, revision)
+        self._watched = leader.key
+        self._watch(rpc.WatchCreateRequest(key=leader.key), revision + 1)
 
     def _watch(self, create: rpc.WatchCreateRequest, revision: int) -> None:
         create.start_revision = revision
@@ -200,12 +203,15 @@ class Observer(Stream):
             elif event.type == kv.Event.PUT and self._watched:
                 self._send_leader(event.kv, event.kv.mod_revision)
             elif event.type == kv.Event.PUT:
-                self._reread_leader()
+                # As in etcd, the first candidate is reported even if it has resigned since.
+                self.closed()
+                self._follow(event.kv, event.kv.mod_revision)
+                return
         if watch_response.canceled and self._stream:
             self._reread_leader()
 
     def _reread_leader(self) -> None:
-        """The leader is gone, or a first candidate has come: read the current leader."""
+        """The leader is gone, or its history is compacted: read the current leader."""
         self.closed()
         self._read_leader()
 

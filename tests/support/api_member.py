@@ -316,7 +316,8 @@ class ApiMember:
         if self._hub.catch_up(1000):
             self.wake()
         for stream_id, response in self._hub.take_output():
-            self._sinks[stream_id](response)
+            if sink := self._sinks.get(stream_id):  # an earlier response may have closed it
+                sink(response)
         if self.port is not None:
             self.port.flush()
 

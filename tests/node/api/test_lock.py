@@ -8,6 +8,7 @@ from typing import Any
 import grpc  # type: ignore[import-untyped]
 import pytest
 
+from conclave.node.machine.envelope import RequestKind
 from conclave.node.proto import election, lock, rpc
 from conclave.transport.grpc import CallEnded, Status
 from tests.support.api_client import ApiClient, Failed, messages
@@ -262,6 +263,29 @@ def test_election_can_be_followed(api: Conversation, observer: ApiClient) -> Non
 
     assert next(told) == b"second"
     assert second.result().leader.key == b"seen/b"
+    observing.cancel()
+
+
+def test_observer_sees_a_first_leader_that_resigns_at_once(
+    served: ServedMember, client: ApiClient
+) -> None:
+    observing = client.stream(OBSERVE, [election.LeaderRequest(name=b"e").SerializeToString()])
+    served.wait(lambda: served.member.open_watches == 1)
+
+    def lead_and_resign() -> None:
+        for kind, request in (
+            (RequestKind.PUT, rpc.PutRequest(key=b"e/1", value=b"first")),
+            (RequestKind.PUT, rpc.PutRequest(key=b"e/1", value=b"changed")),
+            (RequestKind.DELETE_RANGE, rpc.DeleteRangeRequest(key=b"e/1")),
+            (RequestKind.PUT, rpc.PutRequest(key=b"e/2", value=b"second")),
+        ):
+            served.member.propose(kind, request.SerializeToString(), lambda _: None)
+
+    served.call(lead_and_resign)
+
+    told = (each.kv.value for each in messages(observing, election.LeaderResponse))
+    assert next(told) == b"first"
+    assert (next(told), next(told)) == (b"changed", b"second")
     observing.cancel()
 
 
