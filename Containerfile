@@ -1,6 +1,6 @@
 # podman build --format docker -t conclave . && podman run -p 127.0.0.1:2379-2381:2379-2381 conclave --open-to-network
 # `--target nonroot` builds the variant that starts as user 1000.
-# BASE is any image with Python 3.11 or newer, and its module venv.
+# BASE is any image with Python 3.11 to 3.14, and its module venv. 3.15 also needs g++ and LevelDB: see docs/install.md.
 ARG BASE=docker.io/library/python:3.13-slim
 
 # The dependencies have layers of their own, which outlive a change of the code.

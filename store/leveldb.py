@@ -2,6 +2,7 @@
 
 The binding is plyvel, or its fork plyvel-next, which has wheels for newer Pythons and more
 machines. Both have the same interface and file format. `setup.cfg` says where each is installed.
+Wheels contain LevelDB. A plyvel that is built from source uses the system's.
 
 Options, and the reason for each:
 
@@ -10,6 +11,7 @@ Options, and the reason for each:
 - `verify_checksums` on every read: without it, a flipped bit in a table is returned as good data.
 - `sync=True` on every write but those of `load`. A batch is only written when it is complete.
 - No compression: files are mapped into memory, and each read verifies the block that it uses.
+  A LevelDB without Snappy can therefore read every store.
 
 Beyond LevelDB's own behaviour:
 

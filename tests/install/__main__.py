@@ -1,19 +1,21 @@
 """Installs conclave as users do and tries it; `make install-check` is this.
 
     wheels of all dependencies, for each Python on x86-64 and ARM64, with glibc and musl
-    the lowest versions that `setup.cfg` allows, on each CPython that the classifiers name
-    the oldest and the newest Python of conda-forge, which lack some system calls; the oldest takes
-        the place of this machine's, and the newest gets the newest versions by `uv tool install`
+    the lowest versions that `setup.cfg` allows, on each CPython before the newest with wheels
+    the newest versions by `uv tool install`, on the newest CPython with wheels
+    the newest versions by `pip install`, on each later CPython, which builds plyvel from source
     the pytest fixture in a project whose folders and modules have common names, with the pytest of
         Debian 12 and with the newest
 
-Each Python reads the data of those before it, also with another binding of LevelDB. The oldest and
-the newest take the whole tour, the others a short one.
+The oldest Python and those with the newest versions come from conda-forge, whose Pythons lack some
+system calls. Each Python reads the data of those before it, also with another binding of LevelDB.
+At the end, the one before the newest reads the newest's data. The oldest and the newest take the
+whole tour, the others a short one.
 
 A source distribution is built from the checkout, and a wheel from that. Each environment lives in a
 temporary folder; uv and conda keep their downloads in their own caches. There is one line for each
-environment, and the exit code is 1 if one of them failed. Without conda, its Pythons are skipped;
-with CI=true that is a failure.
+environment, and the exit code is 1 if one of them failed. Without conda, this machine's Pythons are
+used. Without g++ and LevelDB's headers, the build is skipped. With CI=true, both are failures.
 """
 
 from __future__ import annotations
@@ -30,7 +32,15 @@ from pathlib import Path
 from threading import Lock
 
 from tests.install import foreign, platforms
-from tests.install.environment import UV, Environment, Failed, create, install_as_tool
+from tests.install.environment import (
+    UV,
+    Environment,
+    Failed,
+    can_build_plyvel,
+    install_as_tool,
+    install_lowest,
+    install_with_pip,
+)
 from tests.install.interpreters import (
     CONDAS,
     find_conda,
@@ -42,6 +52,8 @@ from tests.install.wheel import Wheel, build_wheel
 
 OLD_PYTEST = ("pytest==7.2.1", "pluggy==1.0.0")
 """As in Debian 12."""
+Installer = Callable[[Path, Path, Path], Environment]
+"""Installs a wheel for a Python in a directory."""
 
 
 @dataclass
@@ -62,6 +74,10 @@ class Report:
     def skip(self, title: str, reason: str) -> None:
         """Say what was not run."""
         self.tell("skipped", title, reason)
+
+    def lack(self, title: str, reason: str) -> None:
+        """Say that a program is missing, which CI must have."""
+        self.tell("failed" if os.environ.get("CI") == "true" else "skipped", title, reason)
 
     def tell(self, outcome: str, title: str, detail: str) -> None:
         """Print one line, and more for a failure's output."""
@@ -91,7 +107,7 @@ def main() -> int:
 
 def check(wheel: Wheel, directory: Path, report: Report) -> None:
     """Try a wheel. Downloads run beside the tours, which share their data and so take turns."""
-    with ThreadPoolExecutor() as pool, Tour(directory / "home") as tour:
+    with ThreadPoolExecutor(8) as pool, Tour(directory / "home") as tour:
         resolved = pool.submit(platforms.check, UV, wheel, directory)
         installations = begin_installations(wheel, directory, pool, report)
         oldest, newest = min(installations, default=""), max(installations, default="")
@@ -105,6 +121,11 @@ def check(wheel: Wheel, directory: Path, report: Report) -> None:
 
         for title in installations:
             report.run(title, partial(take_tour, title))
+        if len(installations) > 1:
+            older = sorted(installations)[-2]
+            report.run(
+                f"{older}, again", lambda: tour.take(installations[older].result(), whole=False)
+            )
         if installations:
             report.run("the fixture with an old pytest", partial(test_project, oldest, *OLD_PYTEST))
             report.run(
@@ -117,42 +138,39 @@ def begin_installations(
     wheel: Wheel, directory: Path, pool: Executor, report: Report
 ) -> dict[str, Future[Environment]]:
     """Begin to install the wheel for each interpreter; returns them by title, soonest first."""
-
-    def with_lowest_versions(python: Path, version: str) -> Environment:
-        environment = Environment(directory / f"python{version}")
-        create(environment, python)
-        environment.install(wheel.path, constraints=wheel.lowest_versions())
-        return environment
-
-    oldest, *_, newest = wheel.pythons()
     conda = find_conda()
-    begun = {}
-    for version in wheel.pythons():
-        if conda and version == oldest:
-            continue  # conda-forge's takes its place
-        if found := find_interpreter(version):
-            title = f"Python {found.version}, lowest versions"
-            begun[title] = pool.submit(with_lowest_versions, found.path, version)
-        elif not (conda and version == newest):
+    downloading = Lock()  # all downloads write to conda's cache
+
+    def install(installer: Installer, version: str, python: Path | None) -> Environment:
+        if python is None:
+            with downloading:
+                python = install_from_conda_forge(conda, version, directory / f"conda{version}")
+        return installer(wheel.path, python, directory / f"python{version}")
+
+    versions = wheel.pythons()
+    with_wheels = [each for each in versions if each not in platforms.WITHOUT_PLYVEL]
+    local, downloaded = {}, {}
+    for version in versions:
+        if version not in with_wheels:
+            way, installer = "pip install, plyvel from source", install_with_pip
+        elif version == with_wheels[-1]:
+            way, installer = "uv tool install", install_as_tool
+        else:
+            way = "lowest versions"
+            installer = partial(install_lowest, constraints=wheel.lowest_versions())
+        if installer is install_with_pip and not can_build_plyvel():
+            report.lack(f"Python {version}", "g++ or LevelDB's headers are missing")
+        elif conda and version not in with_wheels[1:-1]:
+            title = f"Python {version} of conda-forge, {way}"
+            downloaded[title] = pool.submit(install, installer, version, None)
+        elif found := find_interpreter(version):
+            title = f"Python {found.version}, {way}"
+            local[title] = pool.submit(install, installer, version, found.path)
+        else:
             report.skip(f"Python {version}", "not on PATH, not below pyenv, or without venv")
     if conda is None:
-        outcome = "failed" if os.environ.get("CI") == "true" else "skipped"
-        report.tell(outcome, "Pythons of conda-forge", f"none of {', '.join(CONDAS)} is on PATH")
-        return begun
-
-    def download(version: str) -> Path:
-        with downloading:
-            return install_from_conda_forge(conda, version, directory / f"conda{version}")
-
-    downloading = Lock()  # both write to conda's cache
-    return begun | {
-        f"Python {oldest} of conda-forge, lowest versions": pool.submit(
-            lambda: with_lowest_versions(download(oldest), oldest)
-        ),
-        f"Python {newest} of conda-forge, uv tool install": pool.submit(
-            lambda: install_as_tool(wheel.path, download(newest), directory / "tools")
-        ),
-    }
+        report.lack("Pythons of conda-forge", f"none of {', '.join(CONDAS)} is on PATH")
+    return local | downloaded
 
 
 if __name__ == "__main__":

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shutil
 import subprocess
 import sys
 from collections.abc import Mapping, Sequence
@@ -46,13 +47,36 @@ class Environment:
         run([*install, *requirements], timeout_s=INSTALL_S)
 
 
-def create(environment: Environment, python: Path) -> None:
-    """Make an environment of a CPython.
+def install_lowest(
+    wheel: Path, python: Path, directory: Path, constraints: Sequence[str]
+) -> Environment:
+    """Install the versions that the constraints name.
 
     Raises:
         Failed: with what uv printed.
     """
-    run([UV, "venv", "--quiet", "--python", python, environment.path], timeout_s=INSTALL_S)
+    run([UV, "venv", "--quiet", "--python", python, directory], timeout_s=INSTALL_S)
+    environment = Environment(directory)
+    environment.install(wheel, constraints=constraints)
+    return environment
+
+
+def install_with_pip(wheel: Path, python: Path, directory: Path) -> Environment:
+    """Install the newest versions with the extras of backups. Only plyvel is built, and always.
+
+    Raises:
+        Failed: with what pip printed.
+    """
+    run([python, "-m", "venv", directory], timeout_s=INSTALL_S)
+    environment = Environment(directory)
+    options = ("--quiet", "--no-cache-dir", "--only-binary=:all:", "--no-binary=plyvel")
+    run([environment.program("pip"), "install", *options, f"{wheel}[s3,age]"], timeout_s=INSTALL_S)
+    return environment
+
+
+def can_build_plyvel() -> bool:
+    """Whether this machine has g++ and LevelDB's headers."""
+    return bool(shutil.which("g++", path=os.defpath)) and Path("/usr/include/leveldb").exists()
 
 
 def install_as_tool(wheel: Path, python: Path, directory: Path) -> Environment:

@@ -17,6 +17,8 @@ PLATFORMS = (
 """As uv calls them: glibc and musl. pip would judge the markers by the machine that it runs on."""
 COMPILED = {("3.11", "x86_64-unknown-linux-musl")}
 """plyvel has no wheel there, and markers do not tell musl from glibc."""
+WITHOUT_PLYVEL = {"3.15"}
+"""No binding of LevelDB has wheels for these Pythons. All other dependencies must have them."""
 RESOLVE_S = 120.0
 
 
@@ -28,11 +30,15 @@ def check(uv: Path, wheel: Wheel, directory: Path) -> str:
     """
     listed = directory / "requirements.in"
     listed.write_text(f"conclave-cluster @ {wheel.path.as_uri()}\n")
+    built = directory / "built.in"
+    built.write_text("plyvel\n")
     wanted = {(python, platform) for python in wheel.pythons() for platform in PLATFORMS}
 
     def problem(target: tuple[str, str]) -> str:
         python, platform = target
         options = ["--python-version", python, "--python-platform", platform]
+        if python in WITHOUT_PLYVEL or target in COMPILED:
+            options += ["--excludes", built]
         resolve = (uv, "pip", "compile", "--quiet", "--only-binary=:all:")
         try:
             run([*resolve, *options, listed], timeout_s=RESOLVE_S)
@@ -41,7 +47,8 @@ def check(uv: Path, wheel: Wheel, directory: Path) -> str:
         return ""
 
     with ThreadPoolExecutor(4) as pool:  # most of the time goes into waiting for the index
-        problems = [text for text in pool.map(problem, sorted(wanted - COMPILED)) if text]
+        problems = [text for text in pool.map(problem, sorted(wanted)) if text]
     if problems:
         raise Failed("\n".join(problems))
-    return f"{len(wanted - COMPILED)} of {len(wanted)} have all"
+    complete = [each for each in wanted - COMPILED if each[0] not in WITHOUT_PLYVEL]
+    return f"{len(complete)} of {len(wanted)} have all, and the others lack only plyvel"

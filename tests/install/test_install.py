@@ -6,17 +6,26 @@ import re
 import shutil
 import sys
 from concurrent.futures import ThreadPoolExecutor
+from configparser import ConfigParser
 from email.parser import Parser
 from importlib import metadata
 from pathlib import Path
 
 import pytest
+from packaging.requirements import Requirement
+from packaging.specifiers import SpecifierSet
 
 from tests.install import names
 from tests.install.__main__ import Report, begin_installations
 from tests.install.environment import Failed, run
 from tests.install.interpreters import find_interpreter
 from tests.install.wheel import ROOT, Wheel, lowest_versions
+
+
+def lines_of(section: str, option: str) -> list[str]:
+    settings = ConfigParser()
+    settings.read(ROOT / "setup.cfg")
+    return settings[section][option].strip().splitlines()
 
 
 def test_lowest_versions_keep_markers_and_leave_extras_out() -> None:
@@ -32,6 +41,27 @@ def test_requirement_without_a_lower_bound_is_refused() -> None:
 
 def test_every_dependency_of_ours_has_a_lower_bound() -> None:
     assert lowest_versions(metadata.requires("conclave-cluster") or [])
+
+
+def test_admitted_pythons_are_those_of_the_classifiers_and_the_manual() -> None:
+    named = [each.split()[-1] for each in lines_of("metadata", "classifiers") if ":: 3." in each]
+    (required,) = lines_of("options", "python_requires")
+
+    admitted = list(SpecifierSet(required).filter(f"3.{minor}" for minor in range(100)))
+
+    assert admitted == named
+    assert f"CPython {named[0]} to {named[-1]}" in (ROOT / "docs/install.md").read_text()
+
+
+@pytest.mark.parametrize("machine", ["x86_64", "aarch64"])
+def test_each_python_gets_one_binding_of_leveldb(machine: str) -> None:
+    required = map(Requirement, lines_of("options", "install_requires"))
+    bindings = [each for each in required if each.name.startswith("plyvel")]
+
+    for minor in range(11, 20):
+        place = {"python_version": f"3.{minor}", "platform_machine": machine}
+        (name,) = (each.name for each in bindings if each.marker.evaluate(place))
+        assert (name == "plyvel-next") == (12 <= minor <= 14)  # as its own metadata demands
 
 
 def test_wheel_names_its_pythons_oldest_first() -> None:
