@@ -1,5 +1,5 @@
 # `make help` prints the comments that start with `##`. `.venv` is created on first use.
-PYTHON ?= python3
+# PYTHON=PROGRAM chooses its Python. The default is an installed one that needs no compiler.
 JOBS ?= 4
 BIN := .venv/bin
 MODULE = $(BIN)/python -m
@@ -29,7 +29,7 @@ clean:
 	rm -rf .venv .cache build dist *.egg-info
 
 .venv/product .venv/installed: setup.cfg pyproject.toml
-	test -x $(BIN)/pip || $(PYTHON) -m venv .venv
+	@tools/create_venv.sh '$(PYTHON)'
 	$(PIP_INSTALL) --editable '.$(if $(findstring installed,$@),[test])'
 	touch $@
 
