@@ -10,11 +10,11 @@ import time
 from contextlib import AbstractContextManager, suppress
 from pathlib import Path
 
-import plyvel
 import psutil
 
 from conclave.node.client.etcd_client import CallFailed
 from conclave.node.proto import rpc
+from conclave.store.leveldb import plyvel
 from tests.blind import cgroup
 from tests.blind.cluster import SMALL_QUOTA_BYTES
 from tests.blind.faults import SIZE_LAG_S, delayed_syncs, stopped_in_cycles
