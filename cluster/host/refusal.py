@@ -57,8 +57,9 @@ class Limit:
         try:
             soft, _ = resource.getrlimit(self.kind)
         except OSError:  # refused by a sandbox
-            return resource.RLIM_INFINITY
-        return soft if soft == resource.RLIM_INFINITY else soft // self.unit_bytes
+            return -1
+        # From Python 3.15 on, RLIM_INFINITY is a large positive number.
+        return -1 if soft == resource.RLIM_INFINITY else soft // self.unit_bytes
 
     @property
     def text(self) -> str:

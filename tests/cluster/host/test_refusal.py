@@ -47,6 +47,14 @@ def test_limit_is_named_after_the_error_that_it_causes() -> None:
     assert "ulimit -Sf" in explained(failed).hint
 
 
+@pytest.mark.parametrize("infinity", [-1, 2**64 - 1], ids=["up to Python 3.14", "from 3.15"])
+def test_infinite_limit_is_not_named(infinity: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(resource, "RLIM_INFINITY", infinity)
+    monkeypatch.setattr(resource, "getrlimit", lambda _: (infinity, infinity))
+
+    assert with_limit("File too large") == "File too large"
+
+
 @pytest.mark.usefixtures("small_files")
 def test_limit_is_suspected_only_where_nothing_else_is_named() -> None:
     aborted = StartFailed("0 of 3 nodes are serving", data={"reasons": {"n1": "crash, SIGABRT"}})

@@ -32,7 +32,7 @@ from tests.support.status_document import status_document
         (checks.check_loopback(""), "ok"),
         (checks.check_loopback("the loopback interface (lo) cannot be used"), "fail"),
         (checks.check_open_files(65_536, 65_536), "ok"),
-        (checks.check_open_files(-1, -1), "ok"),
+        (checks.check_open_files(resource.RLIM_INFINITY, resource.RLIM_INFINITY), "ok"),
         (checks.check_open_files(1_024, 65_536), "warn"),
         (checks.check_open_files(1_024, 1_024), "warn"),
         (checks.check_memory(4 << 30), "ok"),
