@@ -197,7 +197,7 @@ def request(
         "Content-Type": "application/json",
     }
     with ExitStack() as on_failure:
-        on_failure.enter_context(connection)
+        on_failure.callback(connection.close)  # `enter_context` imports `inspect` on Python 3.15
         try:
             connection.settimeout(max(read_s, LOOK_S))
             with _reporting(connection, path) if stoppable else nullcontext():

@@ -4,14 +4,15 @@ A running supervisor holds locks in its data directory and in its runtime direct
 to find it: `/tmp` may be cleaned, and `XDG_RUNTIME_DIR` may differ between logins.
 """
 
-# No `from __future__ import annotations`: NamedTuple would compile them in each command.
+from __future__ import annotations
+
 import fcntl
 import os
 import re
 import time
 from contextlib import suppress
 from pathlib import Path
-from typing import Literal, NamedTuple
+from typing import Final, Literal
 
 from conclave.cluster.host.ownership import SAFE, is_foreign, not_ours, read_own
 from conclave.cluster.host.places import (
@@ -37,16 +38,27 @@ EXIT_TIMEOUT_S = 2.0
 """Time for a supervisor to exit after it has stopped answering."""
 
 
-class KnownCluster(NamedTuple):
-    """A cluster of this user on this host."""
+class KnownCluster:
+    """A cluster of this user on this host.
 
-    name: str
-    state: Literal["running", "stopped", "stale"]
-    """Stale: the supervisor ended and its runtime directory remained. The next `up` deletes it."""
-    directory: Path
-    socket: Path
-    pid: int | None
-    """The supervisor's pid while it runs."""
+    Each command loads this class. As a NamedTuple, it would import `ast` on newer Pythons.
+    """
+
+    def __init__(
+        self,
+        name: str,
+        state: Literal["running", "stopped", "stale"],
+        directory: Path,
+        socket: Path,
+        pid: int | None,
+    ) -> None:
+        self.name: Final = name
+        self.state: Final = state
+        """Stale: the supervisor ended and its runtime directory remained. `up` deletes it."""
+        self.directory: Final = directory
+        self.socket: Final = socket
+        self.pid: Final = pid
+        """The supervisor's pid while it runs."""
 
 
 def known_clusters() -> list[KnownCluster]:
