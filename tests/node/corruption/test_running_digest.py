@@ -66,7 +66,7 @@ def test_same_record_below_two_keys_counts_as_equal_ones(size: int) -> None:
     copy = bytes(bytearray(value))
     once = absorbed(data=data, effects=[(b"ra", value), (b"ca", value)])
 
-    assert value is not copy
+    assert value is not copy or len(value) == 1  # Python may keep one object for each byte
     assert absorbed(data=data, effects=[(b"ra", value), (b"ca", copy)]) == once
     assert absorbed(data=data, effects=[(b"ra", value), (b"ca", b"v" * size)]) != once
 
