@@ -13,6 +13,7 @@ from typing import Any, Final
 
 import msgspec
 
+from conclave.cluster.kubernetes import cbor
 from conclave.cluster.kubernetes.field_names import INLINE, FieldName, field_names, message_of
 from conclave.cluster.kubernetes.protobuf import MAGIC, Field, read_fields
 
@@ -44,6 +45,8 @@ class Budget:
 def document_of(value: bytes) -> dict[Any, Any]:
     """Return an object that is stored in etcd; {} = it is unreadable, or too large."""
     with suppress(TooComplex, ValueError, KeyError, RecursionError):
+        if value.startswith(cbor.MAGIC):
+            return msgspec.convert(cbor.from_cbor(value), dict[str, Any])
         if not value.startswith(MAGIC):
             return msgspec.json.decode(value, type=dict)
         return from_protobuf(value, "", Budget(), has_status=False)

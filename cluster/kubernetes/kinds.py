@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from functools import cache
 from typing import Final
 
+from conclave.cluster.kubernetes.built_in import GROUPS
 from conclave.cluster.kubernetes.field_names import MESSAGES
 from conclave.cluster.kubernetes.layout import IRREGULAR, Place, directory_of, plural_of
 from conclave.cluster.kubernetes.stored import Stored
@@ -29,10 +30,20 @@ def is_of_kind(place: Place, stored: Stored | None, kinds: Sequence[str]) -> boo
     for kind in kinds:
         word, _, group = kind.lower().partition(".")
         is_named = _resource(place) in (word, plural_of(word))
-        own = place.group or (stored.api_version.rpartition("/")[0] if stored else group)
-        if (is_named or (stored and stored.kind.lower() == word)) and group in ("", own):
+        if place.group or not stored:
+            groups = {place.group} if place.group else GROUPS
+        else:
+            groups = {stored.api_version.rpartition("/")[0]}
+        if (is_named or (stored and stored.kind.lower() == word)) and group in {"", *groups}:
             return True
     return False
+
+
+def is_built_in(kind: str) -> bool:
+    """Whether a kind is known to have no CustomResourceDefinition. It is named as for kubectl."""
+    if group := kind.partition(".")[2]:
+        return group in GROUPS
+    return any(is_of_kind(Place(directory, "", ""), None, [kind]) for directory in _kinds())
 
 
 def _resource(place: Place) -> str:

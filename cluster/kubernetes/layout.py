@@ -17,6 +17,8 @@ import re
 from typing import Final, NamedTuple
 
 DEFAULT_PREFIX: Final = "/registry"
+COMPANIONS: Final = {b"/kubernetes.io/": b"/openshift.io/"}
+"""OpenShift keeps Routes and its other kinds in the same etcd, under a second prefix."""
 NAMESPACE_NAME: Final = re.compile(r"[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?")
 NAMESPACES: Final = "namespaces"
 SERVICES: Final = "services/specs"
@@ -50,6 +52,11 @@ class Place(NamedTuple):
         first = self.directory.partition("/")[0]
         return first if "." in first else ""
 
+    @property
+    def is_custom(self) -> bool:
+        """Definitions and APIServices are built in, although their keys have a group."""
+        return bool(self.group) and self.directory not in (DEFINITIONS, API_SERVICES)
+
 
 class Layout(NamedTuple):
     """The keys of one API server."""
@@ -69,6 +76,17 @@ class Layout(NamedTuple):
         if len(head) > 2 and _has_second_segment(head[-1]):  # a prefix may have a dot too
             head.pop()
         return cls(b"/".join(head) + b"/")
+
+    @property
+    def all(self) -> tuple[Layout, ...]:
+        """This layout, and then any other that is known to belong to its cluster."""
+        other = COMPANIONS.get(self.prefix)
+        return (self, Layout(other)) if other else (self,)
+
+    def definition_key(self, directory: str) -> bytes:
+        """The key of the CustomResourceDefinition of a resource."""
+        group, _, plural = directory.partition("/")
+        return self.key(DEFINITIONS, f"{plural}.{group}")
 
     def key(self, directory: str, *names: str) -> bytes:
         """The key of an object. With "" as the last name, the beginning of several keys."""
@@ -95,6 +113,12 @@ class Layout(NamedTuple):
 def directory_of(kind: str) -> str:
     """The directory of a built-in kind."""
     return IRREGULAR.get(kind) or plural_of(kind)
+
+
+def directory_defined_by(definition: str) -> str:
+    """The directory of a custom resource, from the name of its CustomResourceDefinition."""
+    plural, _, group = definition.partition(".")
+    return f"{group}/{plural}"
 
 
 def plural_of(kind: str) -> str:

@@ -1,7 +1,7 @@
 """Reads the metadata of an object as the API server stores it in etcd.
 
-Built-in objects are in protobuf, and custom resources in JSON. With encryption at rest, a value has
-only the name of its provider in plain text.
+Built-in objects are in protobuf, and custom resources in JSON or CBOR. With encryption at rest, a
+value has only the name of its provider in plain text.
 
 Source of the field numbers: k8s.io/apimachinery, pkg/apis/meta/v1/generated.proto.
 """
@@ -14,6 +14,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
+from conclave.cluster.kubernetes import cbor
 from conclave.cluster.kubernetes.objects import UNREADABLE
 from conclave.cluster.kubernetes.protobuf import MAGIC, Fields, unwrap_typed
 
@@ -31,6 +32,10 @@ class Owner(NamedTuple):
     name: str
     uid: str
 
+    @property
+    def group(self) -> str:
+        return self.api_version.rpartition("/")[0]
+
 
 class Stored(NamedTuple):
     """One object. Times are in seconds since the epoch."""
@@ -45,6 +50,10 @@ class Stored(NamedTuple):
     """When its deletion began; None = it has no deletionTimestamp."""
     owners: tuple[Owner, ...]
     finalizers: tuple[str, ...]
+
+    @property
+    def version(self) -> str:
+        return self.api_version.rpartition("/")[2]
 
 
 class _Owner(msgspec.Struct, rename="camel"):
@@ -77,7 +86,13 @@ class _Object(msgspec.Struct, rename="camel"):
     metadata: _Metadata
 
 
-_decode: Final = msgspec.json.Decoder(_Object).decode
+_decode_json: Final = msgspec.json.Decoder(_Object).decode
+
+
+def _decode(value: bytes) -> _Object:
+    if value.startswith(cbor.MAGIC):
+        return msgspec.convert(cbor.from_cbor(value), _Object)
+    return _decode_json(value)
 
 
 def is_encrypted(value: bytes) -> bool:
@@ -90,11 +105,11 @@ def provider_of(value: bytes) -> str:
 
 
 def read_stored(value: bytes) -> Stored | None:
-    """None = the value is encrypted, or is not an object."""
+    """None = the value is encrypted, has an unknown encoding, or is not an object."""
     if value.startswith(MAGIC):
         with suppress(*UNREADABLE):
             return _from_protobuf(value)
-    elif value.startswith(b"{") and b'"apiVersion"' in value:
+    elif value.startswith((b"{", cbor.MAGIC)) and b"apiVersion" in value:
         with suppress(*UNREADABLE):
             return _from_json(_decode(value))
     return None

@@ -88,7 +88,7 @@ class RestoredKeys(TypedDict):
     refused: int
     """Kubernetes objects that cannot be restored, such as one that is being deleted."""
     skipped: int
-    """Objects of a namespace that are not needed, such as Events."""
+    """Kubernetes objects that are not needed, such as Events."""
     unknown: int
     """Keys of a transaction that got no response."""
     remaining: int
@@ -97,9 +97,11 @@ class RestoredKeys(TypedDict):
     """Up to 20 keys for each outcome, except `unchanged`."""
     namespace: str | None
     kinds: list[KindCount]
-    """The plan for a namespace."""
+    """The plan for a namespace, or for kinds."""
     notes: list[str]
     """Facts about that plan, for people."""
+    needs_restart: bool
+    """Whether the user has to restart kube-controller-manager after the writes."""
     transactions: int
     """The restore is atomic if it has only one."""
     revision: int

@@ -241,14 +241,16 @@ class ReadKeys(OnKeys, frozen=True):
 
 class RestoreKeys(OnKeys, frozen=True):
     """Write keys again as they were, as `conclave kv restore --yes` does. Give a key with
-    `revision`, `at` or `snapshot`, or give `namespace`. If some keys were not written, the error's
-    `data` has the fields of the result. The restore goes on if the client disconnects."""
+    `revision`, `at` or `snapshot`, or give `namespace` or `kinds`. If something is left to do, the
+    error's `data` has the fields of the result. The restore goes on if the client disconnects."""
 
     namespace: str | None = None
     """Restore this Kubernetes namespace with its objects. `key` is then the name of an object. The
     default state is the last one before the deletion began."""
     kinds: tuple[str, ...] = ()
-    """Only the objects of these kinds, such as `Secret` or `widgets.example.com`."""
+    """Only the objects of these kinds, such as `Secret` or `widgets.example.com`. Without
+    `namespace`, those of the whole cluster. A deleted CustomResourceDefinition then returns with
+    its objects and what they own, by default as they were before its deletion began."""
     etcd_prefix: str | None = None
     """The API server's `--etcd-prefix`. Default: `/registry`."""
     until: Revision | None = None
@@ -279,9 +281,14 @@ class RestoreKeys(OnKeys, frozen=True):
         OnKeys.__post_init__(self)
 
     @property
+    def selects_objects(self) -> bool:
+        """Whether these name Kubernetes' objects instead of keys."""
+        return self.namespace is not None or bool(self.kinds)
+
+    @property
     def seeks_deletion(self) -> bool:
-        """Whether the state is the last one before the deletion of the namespace began."""
-        return self.namespace is not None and self.revision is None and self.at is None
+        """Whether the state is the last one before the deletion of a namespace or a kind began."""
+        return self.selects_objects and self.revision is None and self.at is None
 
     def for_plan(self, plan: RestoredKeys) -> RestoreKeys:
         """The parameters that apply the plan of a dry run. `at` and `latest` would move on."""
@@ -291,19 +298,19 @@ class RestoreKeys(OnKeys, frozen=True):
         return msgspec.structs.replace(fixed, at=None, revision=plan["source_revision"])
 
     def checked_key(self) -> bytes:
-        """With `namespace`, the name of an object; b"" = all."""
-        if self.namespace is None:
-            if self.kinds or self.etcd_prefix is not None:
-                raise BadRequest("--kind and --etcd-prefix need --namespace")
+        """With `namespace` or `kinds`, the name of an object; b"" = all."""
+        if not self.selects_objects:
+            if self.etcd_prefix is not None:
+                raise BadRequest("--etcd-prefix needs --namespace or --kind")
             return OnKeys.checked_key(self)
-        if not NAMESPACE_NAME.fullmatch(self.namespace):
+        if self.namespace is not None and not NAMESPACE_NAME.fullmatch(self.namespace):
             raise BadRequest(
                 f"{self.namespace!a} is not a valid name of a namespace",
                 hint="use lowercase letters, digits and hyphens",
             )
         if self.prefix or b"/" in (name := self._decoded_key()):
             raise BadRequest(
-                "--namespace takes the name of an object, but not a key or a prefix",
+                "--namespace and --kind take the name of an object, but not a key or a prefix",
                 hint="for example: --namespace shop --kind Secret db",
             )
         self.check_source(is_required=False)

@@ -639,7 +639,8 @@ class Cluster(Nodes):
         Args:
             namespace: a Kubernetes namespace with its objects, by default as they were before its
                 deletion began. `key` is then the name of an object.
-            kinds: only the objects of these kinds, such as `"Secret"`.
+            kinds: only the objects of these kinds, such as `"Secret"`. Without `namespace`, a
+                deleted CustomResourceDefinition returns with its objects and what they own.
             etcd_prefix: the API server's `--etcd-prefix`, if that is not `/registry`.
             revision: as they were at this revision, of the cluster or of `snapshot`.
             at: as they were at this time, such as `"10m"` for ten minutes ago.

@@ -19,7 +19,7 @@ from conclave.cluster.model.restored_keys import ListedKey, RestoredKeys, Revisi
 from conclave.cluster.operations.access import Access
 from conclave.cluster.operations.keys.backup_choice import state_for
 from conclave.cluster.operations.keys.objects import deletion
-from conclave.cluster.operations.keys.objects.namespace import NamespaceReview
+from conclave.cluster.operations.keys.objects.selected import selection_for
 from conclave.cluster.operations.keys.request import Request, request_of
 from conclave.cluster.operations.keys.restore import KeyRestore
 from conclave.cluster.operations.keys.sources import History
@@ -55,7 +55,7 @@ def run(
         try:
             history, notes = History(client, request), []
             if params.seeks_deletion and not params.snapshot:
-                NamespaceReview(history, request).check_present()  # before a search for its end
+                selection_for(history, request).check_present()  # before a search for its end
                 backups = status and deletion.own_backups(request, status["cluster"], access.data)
                 found = deletion.in_cluster(history, request, backups or None)
                 params = msgspec.structs.replace(params, revision=found.revision)

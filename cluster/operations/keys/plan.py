@@ -117,17 +117,17 @@ class Plan:
     """The writes of a restore. Close it to free their files."""
 
     def __init__(self) -> None:
-        self.levels = [Spool(Write)]
-        """Each is committed before the next one begins, and is in the order of keys."""
+        self.levels = {0: Spool(Write)}
+        """By their numbers. Each is in the order of keys, and is committed before the next."""
         self.to_write = Tally()
         self.left_out = Tally()
 
     @property
     def writes(self) -> Iterator[Write]:
-        return chain.from_iterable(self.levels)
+        return chain.from_iterable(self.levels.values())
 
     def close(self) -> None:
-        for level in self.levels:
+        for level in self.levels.values():
             level.close()
 
     def omit(self, omissions: Mapping[bytes, Omission], additions: Iterable[Write] = ()) -> None:
@@ -145,7 +145,7 @@ class Plan:
         """Divide the writes by the level of their keys."""
         numbers, before = sorted({*levels.values()}), self.levels[0]
         spools = {number: Spool(Write, MEMORY_BYTES // len(numbers)) for number in numbers}
-        self.levels = [*spools.values()]
+        self.levels = spools
         with closing(before):
             for write in before:
                 spools[levels[write.key]].add(write, write.size)

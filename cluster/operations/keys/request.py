@@ -17,7 +17,7 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
     """The keys and their source."""
 
     key: bytes
-    """With `namespace`, the name of an object; b"" = all."""
+    """With `namespace` or `kinds`, the name of an object; b"" = all."""
     prefix: bool = False
     namespace: str = ""
     kinds: tuple[str, ...] = ()
@@ -43,9 +43,19 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
         return Layout.at(self.etcd_prefix)
 
     @property
+    def selects_objects(self) -> bool:
+        """Whether it names Kubernetes' objects instead of keys."""
+        return bool(self.namespace or self.kinds)
+
+    @property
+    def name(self) -> str:
+        """`key` as text."""
+        return self.key.decode(errors="surrogateescape")
+
+    @property
     def range(self) -> tuple[bytes, bytes]:
-        """`key` and `range_end` for etcd's API. For a namespace, those of its Namespace."""
-        if self.namespace:
+        """`key` and `range_end` for etcd's API. For objects, some key under their prefix."""
+        if self.selects_objects:
             return self.layout.key(NAMESPACES, self.namespace), b""
         return prefix_range(self.key) if self.prefix else (self.key, b"")
 
@@ -53,8 +63,9 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
         """The command line of this request, with other values for some fields."""
         own = msgspec.structs.replace(self, **changes)
         words = ["--prefix"] if own.prefix else []
-        if own.namespace:
-            words += ["--namespace", own.namespace, *(f"--kind={kind}" for kind in own.kinds)]
+        if own.selects_objects:
+            words += ["--namespace", own.namespace] if own.namespace else []
+            words += [f"--kind={kind}" for kind in own.kinds]
             is_default = own.layout == Layout.at(DEFAULT_PREFIX)
             words += [] if is_default else ["--etcd-prefix", own.etcd_prefix]
         for name, value in (("from", own.snapshot), ("rev", own.revision), ("until", own.until)):
@@ -68,25 +79,34 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
         """The command that restores a namespace as it was before its deletion."""
         prefix = layout.prefix.decode(errors="surrogateescape").rstrip("/") or "/"
         whole = {"key": b"", "prefix": False, "revision": 0, "until": 0, "delete_extras": False}
-        return self.command(namespace=name, etcd_prefix=prefix, **whole)
+        return self.command(namespace=name, kinds=(), etcd_prefix=prefix, **whole)
 
-    def for_key(self, key: bytes) -> str:
-        """The command that restores one key from the same source."""
-        return self.command(key=key, namespace="", until=0, delete_extras=False)
+    def for_key(self, key: bytes, *, prefix: bool = False, delete_extras: bool = False) -> str:
+        """The command that restores a key from the same source."""
+        keys = {"key": key, "prefix": prefix, "delete_extras": delete_extras}
+        return self.command(namespace="", kinds=(), until=0, **keys)
+
+    def before_deletion(self) -> str:
+        """The command for the last state before the deletion of its namespace or its definition."""
+        return f"{self.command(revision=0, until=0)}  # from before its deletion"
+
+    def state_text(self, revision: int) -> str:
+        """`revision 7`, or `revision 7 of FILE`."""
+        return f"revision {revision}" + (f" of {self.snapshot}" if self.snapshot else "")
 
     def source_advice(self) -> str:
         """How to find a source from before the wrong write."""
         if self.snapshot:
             return "If the snapshot has the wrong write, add --rev N, or use an older one."
-        if self.namespace:
+        if self.selects_objects:
             return "Choose a time or revision before the wrong write."
         watch = self.key_command("watch", *["--prefix"] * self.prefix, "--rev", "1", "--json")
         return f"Choose a time or revision before the wrong write. To list the writes: {watch}"
 
     def key_command(self, verb: str, *options: str) -> str:
         """A command of `conclave kv` for the key."""
-        key, words = self.key.decode(errors="surrogateescape"), (*options, *self.connection)
-        if key or not self.namespace:
+        key, words = self.name, (*options, *self.connection)
+        if key or not self.selects_objects:
             words = (*words, "--", key) if key.startswith("-") else (key, *words)
         return joined(("conclave", "kv", verb, *words))
 

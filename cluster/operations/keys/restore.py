@@ -40,12 +40,15 @@ from conclave.cluster.model.restored_keys import (
 from conclave.cluster.operations.backups.state import State
 from conclave.cluster.operations.keys import backup_choice
 from conclave.cluster.operations.keys.objects import deletion, order
+from conclave.cluster.operations.keys.objects.collector import RESTART
+from conclave.cluster.operations.keys.objects.controller_manager import controller_manager_of
 from conclave.cluster.operations.keys.objects.fields import changed_fields, is_object, is_reconciled
-from conclave.cluster.operations.keys.objects.namespace import NamespaceReview
-from conclave.cluster.operations.keys.objects.review import NAMED_MAX, Review
+from conclave.cluster.operations.keys.objects.review import Review
+from conclave.cluster.operations.keys.objects.selected import SelectionReview
+from conclave.cluster.operations.keys.objects.subject import NAMED_MAX
 from conclave.cluster.operations.keys.plan import Keys, Plan, Tally, Write, key_of, listed
 from conclave.cluster.operations.keys.request import Request, joined
-from conclave.cluster.operations.keys.sources import Compacted, History, Snapshot
+from conclave.cluster.operations.keys.sources import Compacted, History, Snapshot, Source
 from conclave.cluster.operations.keys.writer import (
     Limits,
     Writer,
@@ -62,7 +65,7 @@ OTHERS_WROTE: Final = (
     "keys; to list each key first, add --dry-run -v"
 )
 LOOK_AGAIN_S: Final = 2.0
-"""The time after which the objects of a restored namespace are read again."""
+"""The time after which restored objects are read again."""
 WAIT_STEP_S: Final = 0.1
 
 
@@ -104,7 +107,12 @@ class KeyRestore:
         self._writer: Writer | None = None
         self._done = Tally()
         self._notes = [*notes, *(state.notes if state else ())]
-        self._namespace: NamespaceReview | None = None
+        self._objects: SelectionReview | None = None
+        """None = the request names keys."""
+        self._manager = controller_manager_of(status)
+        self._stops_manager = False
+        self._danger: str | None = None
+        """Why the user has to restart the controller manager."""
         self._kinds: list[KindCount] = []
 
     def close(self) -> None:
@@ -124,36 +132,35 @@ class KeyRestore:
         history = self._history
         built = self._state.snapshot if self._state else None
         snapshot = Snapshot(self._request, built) if self._request.snapshot else None
-        if snapshot and self._request.namespace and not self._request.revision:
+        if snapshot and self._request.selects_objects and not self._request.revision:
             self._seek_deletion(snapshot)
         request, newest = self._request, history.newest()
         self._planned_at = min(request.planned_at or newest, newest)
         self._source_revision = revision = request.revision or (snapshot.newest if snapshot else 0)
         self._check_revisions(snapshot)
-        if request.namespace:
-            self._namespace = NamespaceReview(history, request)
-            self._namespace.check_present()
-        namespace = self._namespace
-        review = namespace or Review(history, request)
-        wanted, present = (
-            (namespace.wanted, namespace.present) if namespace else (self._wanted, history.keys)
-        )
+        source = Source(snapshot or history, revision)
+        if request.selects_objects:
+            has_collector = self._manager is None
+            self._objects = SelectionReview(history, request, source, has_collector=has_collector)
+        objects = self._objects
+        review = objects or Review(history, request, source)
+        present = objects.present if objects else history.keys
 
         def is_alive(lease: int) -> bool:
             """Another cluster may have given the ID to another lease."""
-            if namespace:  # only its Events have leases, and the review skips them
+            if objects:  # only Events have leases, and the review skips them
                 return True
             ttl = history.granted_ttl(lease)
             return ttl > 0 and (snapshot is None or snapshot.lease_ttls.get(lease) == ttl)
 
         try:
             self._plan.compare(
-                wanted(snapshot or history, revision),
+                objects.wanted() if objects else self._wanted(snapshot or history, revision),
                 present(self._planned_at),
                 present(request.until) if request.until else None,
                 delete_extras=request.delete_extras,
                 is_alive=is_alive,
-                is_alike=is_reconciled if namespace else lambda *_: False,
+                is_alike=is_reconciled if objects else lambda *_: False,
                 review=review.note,
             )
         except Compacted as error:
@@ -173,13 +180,14 @@ class KeyRestore:
 
     def _finish(self, review: Review) -> None:
         """Apply a review to the plan. Raises `Conflict` if that leaves only refusals."""
-        plan, namespace = self._plan, self._namespace
+        plan, objects = self._plan, self._objects
         review.finish()
         self._warnings += review.warnings
-        if namespace:
-            self._kinds, self._notes = namespace.kinds(), [*self._notes, *namespace.notes]
-        if review.omissions or (namespace and namespace.additions):
-            plan.omit(review.omissions, namespace.additions if namespace else ())
+        if objects:
+            self._kinds, self._notes = objects.kinds(), [*self._notes, *objects.notes]
+        if review.omissions or (objects and objects.additions):
+            plan.omit(review.omissions, objects.additions if objects else ())
+        self._plan_for_collector(review)
         if plan.left_out.counts["refused"] and not plan.to_write.counts.total():
             refused = [each for each in plan.left_out.listed if each["outcome"] == "refused"]
             first, more = refused[0], plan.left_out.counts["refused"] - 1
@@ -188,6 +196,28 @@ class KeyRestore:
                 f"cannot restore {_name(first)}: {first['reason']}{others}",
                 hint=first["hint"],
                 data={"keys": refused},
+            )
+
+    def _plan_for_collector(self, review: Review) -> None:
+        """The garbage collector has to forget that the restored owners were deleted."""
+        if self._manager is None and review.endangered:
+            first, more = _name(listed("created", review.endangered[0])), len(review.endangered) - 1
+            others = f" and {counted(more, 'other object')}" if more else ""
+            self._danger = (
+                f"the garbage collector may remember an owner of {first}{others} as deleted, and "
+                "would delete such an object with its other owner"
+            )
+            self._notes.append(
+                "An object has several owners, so kube-controller-manager has to be restarted "
+                "after the restore."
+            )
+        elif self._manager and self._manager.is_running:
+            revives_owners = review.collector.revives_owners(review.omissions)
+            self._stops_manager = revives_owners or bool(review.endangered)
+        if self._stops_manager:
+            self._notes.append(
+                "The controller manager is stopped during the writes, so that its garbage "
+                "collector forgets the deleted owners."
             )
 
     def _name_fields(self) -> None:
@@ -259,9 +289,9 @@ class KeyRestore:
             limits.operations = int(given.get("max-txn-ops") or limits.operations)
         if can_probe(self._history):
             self._probe()
-        if self._namespace:
-            self._plan.arrange(self._namespace.levels(self._limits))
-        batches = chain.from_iterable(map(self._limits.batches, self._plan.levels))
+        if self._objects:
+            self._plan.arrange(self._objects.levels(self._limits))
+        batches = chain.from_iterable(map(self._limits.batches, self._plan.levels.values()))
         self._transactions = sum(1 for _ in batches)
 
     def _probe(self) -> None:
@@ -286,58 +316,83 @@ class KeyRestore:
             uninterrupted: surrounds each request, so that `report` is right after an interruption.
 
         Raises:
-            PartlyDone: some keys were not written.
+            PartlyDone: some keys were not written, or a controller has to be restarted.
             OutcomeUnknown: the cluster stopped responding during a transaction.
             ClusterError: no key was written.
         """
         self._began_s = time.monotonic()
-        self._writer = Writer(self._history, self._limits, self._done, self._planned_at)
-        total, namespace = self._plan.to_write.counts.total(), self._namespace
+        self._writer = writer = Writer(self._history, self._limits, self._done, self._planned_at)
+        manager, objects = self._manager if self._stops_manager else None, self._objects
         try:
             self._probe()
-            pause_s = 0.0
-            for level in self._plan.levels:
-                _wait(pause_s)
-                steps, before = self._writer.steps(level), self._done.counts.total()
-                while True:
-                    with uninterrupted():
-                        if next(steps, True):
-                            break
-                    progress.report("writing the keys", self._done.counts.total(), total)
-                if namespace and not namespace.exists:
-                    pause_s = order.pause_s(self._done.counts.total() - before)
-            lost = self._look_again(namespace) if namespace and total else None
+            with manager.stopped() if manager else nullcontext():
+                self._write_levels(writer, uninterrupted)
+            lost = self._look_again(objects) if objects and self._transactions else None
         except (ClientError, ClusterError) as error:
             raise self._stopped_by(error) from error
         except (KeyboardInterrupt, SystemExit) as interruption:
             add_response(interruption, {"error": self._interrupted().document()})
             raise
         report = self.report()
+        if rest := self._rest(report, lost):
+            text, hint = rest
+            if self._danger:
+                text, hint = f"{text}; and {self._danger}", f"{RESTART}; then {hint}"
+            raise PartlyDone(text, hint=hint, data={**report})
+        if self._danger:
+            raise PartlyDone(f"all is written, but {self._danger}", hint=RESTART, data={**report})
+        return report
+
+    def _write_levels(
+        self, writer: Writer, uninterrupted: Callable[[], AbstractContextManager[object]]
+    ) -> None:
+        def send(steps: Iterator[None]) -> None:
+            while True:
+                with uninterrupted():
+                    if next(steps, True):
+                        return
+                progress.report("writing the keys", self._done.counts.total(), total)
+
+        total, objects, pause_s = self._plan.to_write.counts.total(), self._objects, 0.0
+        for number, level in self._plan.levels.items():
+            _wait(pause_s)
+            if objects and number == order.NAMESPACE:  # the report has counted these already
+                repeater = Writer(self._history, self._limits, Tally(), self._planned_at)
+                send(repeater.steps(objects.cron_jobs_again()))
+            before = self._done.counts.total()
+            send(writer.steps(level))
+            if objects:
+                pause_s = objects.pause_s(number, self._done.counts.total() - before)
+
+    def _rest(self, report: RestoredKeys, lost: str | None) -> tuple[str, str] | None:
+        """The keys that are not as planned, and the next step; None = all are."""
+        command = self._request.command()
         if lost:
             text = f"{lost} was restored, and is being deleted again"
-            hint = "restore its owner, or stop the program that deletes it; then "
-            hint += self._request.command()
-            raise PartlyDone(text, hint=hint, data={**report})
+            return text, (
+                "restore its owner, restart kube-controller-manager, or stop the program that "
+                f"deletes it; then {command}"
+            )
         if report["conflicts"]:
             text = f"{counted(report['conflicts'], 'key')} changed after the plan was made"
-            hint = f"{self._request.command()}  # plans to overwrite those changes"
-            raise PartlyDone(f"{text}, and kept the new state", hint=hint, data={**report})
+            return (
+                f"{text}, and kept the new state",
+                f"{command}  # plans to overwrite those changes",
+            )
         if report["too_large"]:
             text = f"the cluster refuses {counted(report['too_large'], 'key')} as too large"
             text += "; each write needs room for a guard against concurrent changes"
-            hint = f"raise its --max-request-bytes, then {self.completion()}"
-            raise PartlyDone(text, hint=hint, data={**report})
+            return text, f"raise its --max-request-bytes, then {self.completion()}"
         if report["refused"]:
             text = f"{counted(report['refused'], 'object')} could not be restored"
-            hint = f"follow the advice for each, then {self._request.command()}"
-            raise PartlyDone(text, hint=hint, data={**report})
-        return report
+            return text, f"follow the advice for each, then {command}"
+        return None
 
-    def _look_again(self, namespace: NamespaceReview) -> str | None:
+    def _look_again(self, objects: SelectionReview) -> str | None:
         """Warn of the objects that Kubernetes deletes at once, and name one that is a loss."""
         _wait(LOOK_AGAIN_S)
         try:
-            gone = namespace.deleted_again(self._plan.writes)
+            gone = objects.deleted_again(self._plan.writes)
         except ClientError as error:
             self._warnings.append(f"the restored objects could not be read again: {error}")
             return None
@@ -345,9 +400,9 @@ class KeyRestore:
             names = ", ".join(_name(listed("deleted", key)) for key in gone[:NAMED_MAX])
             count = counted(len(gone), "restored object")
             self._warnings.append(f"Kubernetes has deleted {count} again, such as {names}")
-        if self._request.range[0] in gone:
-            return f"namespace {self._request.namespace}"
-        return next((_name(listed("deleted", e)) for e in gone if namespace.is_missed(e)), None)
+        subjects = (str(each) for each in objects.selection.subjects if each.key in gone)
+        missed = (_name(listed("deleted", key)) for key in gone if objects.is_missed(key))
+        return next(chain(subjects, missed), None)
 
     def completion(self) -> str:
         """The command that sends the rest of this plan, and keeps the changes since."""
@@ -415,6 +470,7 @@ class KeyRestore:
             "namespace": self._request.namespace or None,
             "kinds": self._kinds,
             "notes": self._notes,
+            "needs_restart": self._danger is not None,
             "transactions": transactions,
             "revision": writer.after if writer else self._planned_at,
             "undo": self._undo(writer) if writer else None,
@@ -425,30 +481,36 @@ class KeyRestore:
         return cast("RestoredKeys", report)
 
     def _advice(self) -> str:
-        is_one_key = not (self._request.prefix or self._request.namespace)
-        first = "For all keys that begin with KEY, add --prefix. " * is_one_key
-        return first + self._request.source_advice()
+        advice = self._request.source_advice()
+        if self._request.prefix or self._request.selects_objects:
+            return advice
+        return f"For all keys that begin with KEY, add --prefix. {advice}"
 
     def _undo(self, writer: Writer) -> str | None:
         """With `--until`, the command keeps all writes after the restore."""
         if not (writer.transactions or writer.unknown):
             return None
-        if self._namespace and not self._namespace.exists:  # Kubernetes must run the finalizers
-            delete = joined(("kubectl", "delete", "namespace", self._request.namespace))
-            is_complete = self._done.counts.total() == self._plan.to_write.counts.total()
-            return delete if is_complete else f"{self.completion()} && {delete}"
         creates = any(write.outcome == "created" for write in writer.unknown)
-        return self._request.command(
+        of_keys = self._request.command(
             snapshot="",
             revision=writer.before,
             until=0 if writer.unknown else writer.after,
             delete_extras=creates or self._done.counts["created"] > 0,
         )
+        if not (missing := self._objects.selection.missing if self._objects else []):
+            return of_keys
+        # Kubernetes must run the finalizers.
+        steps = [joined(("kubectl", "delete", missing[0].kind.lower(), *(e.name for e in missing)))]
+        if self._done.counts.total() < self._plan.to_write.counts.total():
+            steps.insert(0, self.completion())
+        if not self._request.namespace and len(self._request.kinds) > len(missing):
+            steps.append(of_keys)
+        return " && ".join(steps)
 
     def _late_warnings(self, writer: Writer) -> Iterator[str]:
         if self._transactions == 1 < writer.transactions:
             yield "the restore was not atomic, because the server refused a request of its size"
-        if self._namespace and not self._namespace.exists:
+        if self._objects and self._objects.selection.missing:
             return
         if writer.unknown:
             yield "the undo also takes back later changes to these keys; read its plan first"

@@ -99,9 +99,9 @@ class History:
         request.limit, request.keys_only = 1, True
         return next((each.key for each in self._read(request).kvs), None)
 
-    def names(self, key: bytes, range_end: bytes) -> Iterator[bytes]:
-        """Yield the present keys of any range."""
-        request = rpc.RangeRequest(key=key, range_end=range_end, keys_only=True)
+    def names(self, key: bytes, range_end: bytes, revision: int = 0) -> Iterator[bytes]:
+        """Yield the keys of any range without their values. Raises like `keys`."""
+        request = rpc.RangeRequest(key=key, range_end=range_end, revision=revision, keys_only=True)
         return (each.key for page in pages(self._read, request) for each in page.kvs)
 
     def between(self, key: bytes, range_end: bytes, revision: int = 0) -> Iterator[kv_pb2.KeyValue]:
@@ -117,27 +117,29 @@ class History:
                 return
         yield from paged(self._read, key, range_end, revision)
 
-    def versions(self, key: bytes, newest: int) -> list[Version]:
-        """The states of a key from the last compaction up to a revision, the oldest first."""
+    def versions(self, key: bytes, range_end: bytes, newest: int) -> list[Version]:
+        """The states of some keys from the last compaction up to a revision, the oldest first."""
         first = 1
         for _ in range(ATTEMPTS):  # each further attempt follows a compaction
             try:
-                changes = self.patiently(partial(self._changes, key, first, newest))
-                return [Version(first, self.get(key, first)), *changes]
+                changes = self.patiently(partial(self._changes, key, range_end, first, newest))
+                states = [Version(first, each) for each in self.between(key, range_end, first)]
+                return [*(states or [Version(first, None)]), *changes]
             except Compacted as error:
                 first = max(error.revision, first + 1)
                 if first > newest:
                     break
         raise Conflict("the history was compacted while it was read", hint="run the command again")
 
-    def _changes(self, key: bytes, after: int, last: int) -> list[Version]:
+    def _changes(self, key: bytes, range_end: bytes, after: int, last: int) -> list[Version]:
         """Only a watch shows a key that no longer exists. Its progress tells that it has ended."""
         found: list[Version] = []
         if after >= last:
             return found
         end_s = time.monotonic() + ATTEMPTS * self.client.timeout_s
         with closing(self.client.new_connection()) as connection:
-            watch = connection.open_watch(rpc.WatchCreateRequest(key=key, start_revision=after))
+            request = rpc.WatchCreateRequest(key=key, range_end=range_end, start_revision=after)
+            watch = connection.open_watch(request)
             while time.monotonic() < end_s:
                 progress.report("reading the history", len(found))
                 for response in _responses(connection, watch):
@@ -154,7 +156,7 @@ class History:
                     # Before 3.5.13, etcd may report progress although events are still to come.
                     if is_progress and response.header.revision >= last:
                         state = found[-1].state if found else self.get(key, after)
-                        if state == self.get(key, last):
+                        if range_end or state == self.get(key, last):
                             return found
         raise ClusterError("timed out reading the history", hint="add --at TIME or --rev N")
 
@@ -257,6 +259,11 @@ class Snapshot:
                     found[first] = Version(first, None if len(place) > PLACE_BYTES else state)
         return list(found.values())
 
+    def states(self, prefix: bytes) -> Iterator[kv_pb2.KeyValue]:
+        """Yield each state that a key with this prefix has had since the last compaction."""
+        entries = self._entries(self.newest, prefix_range(prefix))
+        return (kv_pb2.KeyValue.FromString(stored) for _, stored in entries if stored)
+
     def between(
         self, key: bytes, range_end: bytes, revision: int, only: Callable[[bytes], bool] = bool
     ) -> Iterator[kv_pb2.KeyValue]:
@@ -306,6 +313,27 @@ class Snapshot:
                 yield
             except DecodeError as error:
                 raise SnapshotUnusable(f"failed to decode a record: {error}") from error
+
+
+class Source(NamedTuple):
+    """One state of the keys."""
+
+    keys: History | Snapshot
+    revision: int
+
+    def between(self, key: bytes, range_end: bytes) -> Iterator[kv_pb2.KeyValue]:
+        return self.keys.between(key, range_end, self.revision)
+
+
+@contextmanager
+def if_permitted(what: str, warnings: list[str]) -> Iterator[None]:
+    """Surrounds the reads of a check, because a user may only have access to the restored keys."""
+    try:
+        yield
+    except CallFailed as error:
+        if not error.text.endswith("permission denied"):
+            raise
+        warnings.append(f"{what} were not checked, because the user may not read them")
 
 
 def _main_of(place: bytes) -> int:

@@ -175,8 +175,8 @@ def _params(options: Mapping[str, Any]) -> RestoreKeys:
     files = {"cacert": options["cacert"], "cert": options["cert"], "cert_key": options["key_file"]}
     same: tuple[str, ...] = ("prefix", "until", "delete_extras", "skip_hash_check", "dry_run")
     same += ("namespace", "kinds", "etcd_prefix")
-    if options["key"] is None and options["namespace"] is None:
-        raise UsageMistake("give a KEY, or --namespace")
+    if options["key"] is None and options["namespace"] is None and not options["kinds"]:
+        raise UsageMistake("give a KEY, --namespace or --kind")
     given: dict[str, Any] = {
         **key_params(options["key"] or ""),
         **{name: options[name] for name in same},

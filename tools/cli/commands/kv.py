@@ -213,12 +213,13 @@ def del_command(session: Session, /, **options: Any) -> None:
     "kinds",
     multiple=True,
     metavar="KIND",
-    help="With --namespace, only this kind, such as Secret or widgets.example.com. Repeatable.",
+    help="Only Kubernetes objects of this kind, such as Secret or widgets.example.com. Repeatable. "
+    "Without --namespace, a deleted CustomResourceDefinition returns with its objects.",
 )
 @click.option(
     "--etcd-prefix",
     metavar="PREFIX",
-    help="With --namespace, the API server's flag of this name.  [default: /registry]",
+    help="With --namespace or --kind, the API server's flag of this name.  [default: /registry]",
 )
 @click.option("--rev", type=REVISION, metavar="N", help="As they were at this revision.")
 @source_options
@@ -243,8 +244,9 @@ def restore_command(session: Session, /, **options: Any) -> None:
 
     If the revision is compacted, the keys come from the scheduled backups.
 
-    A Kubernetes object that is being deleted is refused, and so is a Service whose port or IP is
-    taken. The exit code is then 5, or 7 if nothing else is left to write.
+    A Kubernetes object is refused if it is being deleted, if its version has been dropped, or if
+    its port or IP is taken. The exit code is then 5, or 7 if nothing else is left to write. It is
+    also 5 if you have to restart kube-controller-manager.
     """
     from conclave.tools.cli.backup.keys import restore_keys  # so that `--help` stays fast
 

@@ -95,7 +95,7 @@ def result_lines(report: RestoredKeys, plan: RestoredKeys | None) -> Iterator[st
 
     `plan`: None = none was shown, because the restore has failed in its only call.
     """
-    if plan is None and report["namespace"]:
+    if plan is None:
         yield from (*_kind_lines(report), *_skipped(report), *map(printable, report["notes"]))
     done = ", ".join(f"{report[each]} {each}" for each in WRITTEN if report[each])
     written = counted(sum(report[each] for each in WRITTEN), "key")

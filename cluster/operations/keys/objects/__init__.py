@@ -1,12 +1,21 @@
 """What a restore of keys knows about Kubernetes. It needs no API server.
 
-review      refuses the objects that any restore must not write
-services    the ports and IPs that other Services have taken; the allocation of node ports
-fields      the fields that a write changes
-selection   the keys of a namespace
-deletion    the last revision before the deletion of a namespace began
-namespace   the review of a whole namespace
-owners      finds the owners of its objects
-volumes     the PersistentVolumes of its claims
-order       the order of its writes
+Any restore:
+
+review              refuses the objects that it must not write
+definitions         the versions in which a custom resource may be stored
+services            the ports and IPs that other Services have taken; the allocation of node ports
+owners              finds the owners of objects
+collector           the owners that the garbage collector may remember as deleted
+controller_manager  stops that of `conclave kube` during the writes
+fields              the fields that a write changes
+
+With `--namespace` or `--kind`:
+
+subject             the Namespace or the CustomResourceDefinition whose deletion is taken back
+deletion            the last revision before that deletion began
+selection           the keys to compare: `of_namespace` or `of_kinds`
+selected            the review of those objects together
+volumes             the PersistentVolumes of their claims
+order               the order of their writes
 """

@@ -1,8 +1,7 @@
-"""Finds the last revision before the deletion of a namespace began.
+"""Finds the last revision before the deletion of a namespace, or of a definition, began.
 
-Kubernetes first gives the Namespace a deletionTimestamp, then deletes its objects, and then the
-Namespace itself. So the search reads the versions of that one key, the newest first: from the
-cluster's history, and then from one backup after the other.
+The search reads the versions of the subject's key, the newest first: from the cluster's history,
+and then from one backup after the other.
 """
 
 from __future__ import annotations
@@ -11,14 +10,14 @@ from bisect import bisect_right
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from datetime import UTC, datetime
-from itertools import pairwise
+from itertools import chain, pairwise
 from math import inf
 from pathlib import Path
 from tempfile import gettempdir
 from typing import Final, NamedTuple
 
 from conclave import progress
-from conclave.cluster.kubernetes.layout import NAMESPACES
+from conclave.cluster.kubernetes.layout import DEFINITIONS
 from conclave.cluster.kubernetes.stored import is_encrypted, read_stored
 from conclave.cluster.model.backup import LATEST
 from conclave.cluster.model.errors import BadRequest, ClusterError, Conflict
@@ -27,13 +26,15 @@ from conclave.cluster.operations.backups.label import Backup
 from conclave.cluster.operations.backups.shelf import Shelf
 from conclave.cluster.operations.backups.state import Wanted, fetching, shelf_of
 from conclave.cluster.operations.destination.encryption import Identity
+from conclave.cluster.operations.keys.objects.subject import Keys, Subject, subjects_of
 from conclave.cluster.operations.keys.request import Request
 from conclave.cluster.operations.keys.sources import History, Snapshot, Version
 from conclave.node.errors import ConfigError
+from conclave.node.machine.interval import prefix_range
 from conclave.node.proto import kv_pb2, rpc
 
 SHORT_LIFE_S: Final = 86_400
-"""A younger namespace may only have replaced the one that the user misses."""
+"""A younger subject may only have replaced the one that the user misses."""
 
 
 class Period(NamedTuple):
@@ -48,7 +49,7 @@ class Deletion(NamedTuple):
     """The result of the search."""
 
     revision: int
-    """The last one at which the namespace is known to be intact."""
+    """The last one at which the subject is known to be intact."""
     notes: list[str]
     warnings: list[str]
 
@@ -68,25 +69,43 @@ def in_cluster(history: History, request: Request, backups: Backups | None) -> D
     Raises:
         ClusterError: they have none.
     """
-    key, name, newest = _key_of(request), request.namespace, history.newest()
-    own = list(_periods(history.versions(key, newest), newest))
-    search = _Search(request, own, backups)
+    newest = history.newest()
+
+    def definitions() -> Iterator[Keys]:
+        found = history.versions(*prefix_range(request.layout.key(DEFINITIONS, "")), newest)
+        yield (each.state for each in found if each.state)
+        yield from _definitions_in(request, backups) if backups else ()
+
+    subjects, others = subjects_of(request, definitions())
+    if others:
+        raise BadRequest(
+            f"--kind {others[0]} needs a time, because no CustomResourceDefinition of it is known",
+            hint="check the kind and --etcd-prefix, or add --at 10m, --rev N or --from SNAPSHOT",
+        )
+    return _first([_in_cluster(history, newest, request, each, backups) for each in subjects])
+
+
+def _in_cluster(
+    history: History, newest: int, request: Request, subject: Subject, backups: Backups | None
+) -> Deletion:
+    own = list(_periods(history.versions(subject.key, b"", newest), newest))
+    search = _Search(request, subject, own, backups)
     found, now = search.last_deletion(), own[0].state
     if found is None and now is not None:
         raise BadRequest(
-            f"namespace {name} exists, and no deletion of it is known",
+            f"{subject} exists, and no deletion of it is known",
             hint="for the objects of an earlier state, add --at 10m, --rev N or --from SNAPSHOT",
         )
     if found is None:
         where = "the history and the backups" if backups else "the history"
         raise BadRequest(
-            f"namespace {name} is not in {where} since revision {search.oldest}",
+            f"{subject} is not in {where} since revision {search.oldest}",
             hint="check the name and --etcd-prefix, or add --from SNAPSHOT",
             data={} if backups else {"cause": "there are no scheduled backups for older revisions"},
         )
     if now is not None and _uid(now) == _uid(found[0].state):
         raise Conflict(
-            f"namespace {name} exists again since its deletion, so the state to restore is unclear",
+            f"{subject} exists again since its deletion, so the state to restore is unclear",
             hint=f"{request.command(revision=found[0].last)}  # the state before that deletion; it "
             "takes back the changes since. For a later state, use --at",
         )
@@ -95,24 +114,43 @@ def in_cluster(history: History, request: Request, backups: Backups | None) -> D
 
 def in_backups(request: Request, backups: Backups) -> Deletion | None:
     """The last deletion in backups that the user has named; None = they have none."""
-    search = _Search(request, [], backups)
-    return search.result(*found) if (found := search.last_deletion()) else None
+    subjects, _ = subjects_of(request, _definitions_in(request, backups))
+    return _first_of(_Search(request, each, [], backups) for each in subjects)
 
 
 def in_snapshot(request: Request, snapshot: Snapshot) -> Deletion | None:
-    """None = the namespace is intact at the end of the snapshot, or is not in its history."""
-    periods = list(_periods(snapshot.versions(_key_of(request)), snapshot.newest))
-    if (state := periods[0].state) and (is_encrypted(state.value) or _is_intact(state)):
-        return None
-    search = _Search(request, periods, None)
-    return search.result(*found) if (found := search.last_deletion()) else None
+    """None = each subject is intact at the end of the snapshot, or is not in its history."""
+    searches = []
+    for subject in subjects_of(request, [snapshot.states(request.layout.key(DEFINITIONS, ""))])[0]:
+        periods = list(_periods(snapshot.versions(subject.key), snapshot.newest))
+        stored = read_stored(state.value) if (state := periods[0].state) else None
+        if state is None or (stored and stored.deleted_s is not None):
+            searches.append(_Search(request, subject, periods, None))
+    return _first_of(searches)
+
+
+def _first_of(searches: Iterable[_Search]) -> Deletion | None:
+    found = [each.result(*periods) for each in searches if (periods := each.last_deletion())]
+    return _first(found) if found else None
+
+
+def _first(deletions: list[Deletion]) -> Deletion:
+    """One restore has one state, so it is the one that has all subjects."""
+    notes = [*chain.from_iterable(each.notes for each in deletions)]
+    if len(deletions) > 1:
+        notes.append("All kinds return as they were before the first of these deletions.")
+    notes.append("For objects that were deleted before that, choose an earlier time with --at.")
+    warnings = chain.from_iterable(each.warnings for each in deletions)
+    return Deletion(min(each.revision for each in deletions), notes, [*dict.fromkeys(warnings)])
 
 
 class _Search:
     """Reads the periods only as far back as it needs them."""
 
-    def __init__(self, request: Request, newest: list[Period], backups: Backups | None) -> None:
-        self._request, self._key = request, _key_of(request)
+    def __init__(
+        self, request: Request, subject: Subject, newest: list[Period], backups: Backups | None
+    ) -> None:
+        self._request, self._subject, self._key = request, subject, subject.key
         self._earliest = newest[-1] if newest else None
         """The last period that was read."""
         self._pairs = pairwise(self._all(newest, backups))
@@ -123,15 +161,16 @@ class _Search:
         return self._earliest.first if self._earliest else 0
 
     def last_deletion(self, created: int = 0) -> tuple[Period, Period] | None:
-        """The next period of an intact namespace that has ended, and the period after it.
+        """The next period of an intact subject that has ended, and the period after it.
 
-        With `created`, the search ends one period before the namespace of that revision.
+        With `created`, the search ends one period before the subject of that revision.
         """
         for after, period in self._pairs:
-            if period.state and is_encrypted(period.state.value):
+            if period.state and not read_stored(period.state.value):
+                is_hidden = is_encrypted(period.state.value)
+                cause = "is encrypted" if is_hidden else "has an encoding that conclave cannot read"
                 raise BadRequest(
-                    f"namespace {self._request.namespace} is encrypted, so the beginning of its "
-                    "deletion is unknown",
+                    f"{self._subject} {cause}, so the beginning of its deletion is unknown",
                     hint="add --at TIME or --rev N, from before the deletion began",
                 )
             is_same = _is_intact(after.state) and _uid(after.state) == _uid(period.state)
@@ -142,14 +181,13 @@ class _Search:
         return None
 
     def result(self, period: Period, after: Period) -> Deletion:
-        name, revision = self._request.namespace, period.last
+        subject, revision = self._subject, period.last
         assert period.state is not None
         intact = read_stored(period.state.value)
         ending = read_stored(after.state.value) if after.state else None
         began_s = ending.deleted_s if ending else None
         time = f", at {datetime.fromtimestamp(began_s, UTC):%Y-%m-%dT%H:%M:%SZ}" if began_s else ""
-        notes = [f"The deletion of namespace {name} began after revision {revision}{time}."]
-        notes.append("For objects that were deleted before that, choose an earlier time with --at.")
+        notes = [f"The deletion of {subject} began after revision {revision}{time}."]
         if after.first > revision + 1:
             self._warnings.append(
                 f"the revisions {revision + 1} to {after.first - 1} are neither in the history nor "
@@ -160,7 +198,7 @@ class _Search:
             with suppress(ClusterError):  # such as backups whose key the user has not given
                 if earlier := self.last_deletion(period.state.create_revision):
                     self._warnings.append(
-                        f"namespace {name} was also deleted before; for the state before that "
+                        f"{subject} was also deleted before; for the state before that "
                         f"deletion: {self._request.command(revision=earlier[0].last)}"
                     )
         return Deletion(revision, notes, self._warnings)
@@ -169,19 +207,14 @@ class _Search:
         yield from newest
         if backups is None or self.oldest == 1:
             return
-        shelf, found = shelf_of(backups.wanted, *backups[1:3], present=backups.present)
-        unusable = (catalogue.DAMAGED, catalogue.OTHER_HOME)
-        paths = {each["path"] for each in found["snapshots"] if each["kept"] not in unusable}
-        usable = [each for each in shelf.backups if each.path in paths]
-        # The revisions of an earlier history mean something else.
-        usable = [each for each in usable if each.label.history == usable[-1].label.history]
+        shelf, directory, usable = _usable(backups)
         identity, total = Identity(backups.wanted.identity), len(usable)
         while usable:
             progress.report("searching the backups", total - len(usable), total)
             backup = usable.pop()
             earlier = shelf.reach(usable[-1], intact=True) if usable else 0
             try:
-                with fetching(found["directory"], Path(gettempdir())):
+                with fetching(directory, Path(gettempdir())):
                     periods = self._of_backup(shelf, backup, identity, earlier)
             except ConfigError as error:
                 self._warnings.append(f"a backup was skipped: {error}")
@@ -210,6 +243,35 @@ class _Search:
         return list(_periods([*snapshot.versions(self._key), *changes], int(min(reach, end - 1))))
 
 
+def _usable(backups: Backups) -> tuple[Shelf, str, list[Backup]]:
+    """Their shelf, its directory, and the snapshots to search, the oldest first."""
+    shelf, found = shelf_of(backups.wanted, *backups[1:3], present=backups.present)
+    unusable = (catalogue.DAMAGED, catalogue.OTHER_HOME)
+    paths = {each["path"] for each in found["snapshots"] if each["kept"] not in unusable}
+    usable = [each for each in shelf.backups if each.path in paths]
+    # The revisions of an earlier history mean something else.
+    usable = [each for each in usable if each.label.history == usable[-1].label.history]
+    return shelf, found["directory"], usable
+
+
+def _definitions_in(request: Request, backups: Backups) -> Iterator[Keys]:
+    """Yield the states of all definitions in each backup, the newest backup first."""
+    shelf, directory, usable = _usable(backups)
+    identity, prefix = Identity(backups.wanted.identity), request.layout.key(DEFINITIONS, "")
+    for number, backup in enumerate(reversed(usable)):
+        progress.report("searching the backups", number, len(usable))
+        states: list[kv_pb2.KeyValue] = []
+        # The search for the deletion reports a backup that cannot be read.
+        with suppress(ConfigError), fetching(directory, Path(gettempdir())):
+            for file in shelf.after(backup, intact=True):
+                for batch in shelf.batches(file, identity):
+                    found = _events_with(prefix, batch.events)
+                    states += (e.kv for e in found if e.kv.key.startswith(prefix) and not e.type)
+            built = shelf.snapshot(backup, identity, Path(gettempdir()))
+            states += Snapshot(request, built).states(prefix)
+        yield states
+
+
 def own_backups(request: Request, cluster: str, data: Path) -> Backups | None:
     """Those that continue a cluster's history; None = it has no scheduled backups."""
     if not catalogue.directory_of(cluster, data):
@@ -218,12 +280,16 @@ def own_backups(request: Request, cluster: str, data: Path) -> Backups | None:
 
 
 def _changes_in(events: bytes, key: bytes, after: int, last: float) -> Iterable[Version]:
-    found = rpc.WatchResponse.FromString(events).events if key in events else ()
     return [
         Version(each.kv.mod_revision, None if each.type else each.kv)
-        for each in found
+        for each in _events_with(key, events)
         if each.kv.key == key and after < each.kv.mod_revision <= last
     ]
+
+
+def _events_with(part: bytes, events: bytes) -> Iterable[kv_pb2.Event]:
+    """All events of a batch, unless none has these bytes."""
+    return rpc.WatchResponse.FromString(events).events if part in events else ()
 
 
 def _periods(versions: list[Version], last: int) -> Iterator[Period]:
@@ -231,10 +297,6 @@ def _periods(versions: list[Version], last: int) -> Iterator[Period]:
     for first, state in reversed(versions[: bisect_right(versions, last, key=lambda e: e[0])]):
         yield Period(first, last, state)
         last = first - 1
-
-
-def _key_of(request: Request) -> bytes:
-    return request.layout.key(NAMESPACES, request.namespace)
 
 
 def _is_intact(state: kv_pb2.KeyValue | None) -> bool:

@@ -3,6 +3,7 @@ annotations repeat a Secret's data, and containers have passwords in their varia
 
 from __future__ import annotations
 
+from collections.abc import Container
 from typing import Final
 
 from conclave.cluster.kubernetes.document import document_of
@@ -31,7 +32,16 @@ def changed_fields(present: bytes, wanted: bytes) -> list[str]:
 
 def is_reconciled(before: bytes, after: bytes) -> bool:
     """Whether an object differs only in what its controller writes when it sees the object."""
+    return _differs_only_in(OF_CONTROLLERS, before, after)
+
+
+def is_disowned(before: bytes, after: bytes) -> bool:
+    """Whether an object differs only in its owners and its status."""
+    return _differs_only_in((*BOOKKEEPING, ("metadata", "ownerReferences")), before, after)
+
+
+def _differs_only_in(fields: Container[object], before: bytes, after: bytes) -> bool:
     old, new = document_of(before), document_of(after)
     return bool(old and new) and all(
-        path[:2] in OF_CONTROLLERS or path[0] == "status" for path in differing(old, new)
+        path[:2] in fields or path[0] == "status" for path in differing(old, new)
     )

@@ -1,4 +1,4 @@
-"""Puts the writes of a namespace into *levels*. Each level is committed before the next begins.
+"""Puts the writes of objects into *levels*. Each level is committed before the next begins.
 
     ServiceAccounts, claims ─► objects without owners ─► what those own ─► … ─► the Namespace
 
@@ -7,9 +7,12 @@
   that ReplicaSet, remembers the Deployment as deleted, and deletes both. So a pause lets it see
   each level before the next.
 - During a pause, a controller would create what its object lacks, with new UIDs, and a StatefulSet
-  would get empty volumes. The API server rejects that without the Namespace, so that comes last.
+  would get empty volumes. The API server creates nothing without the Namespace, so that comes last.
 
 If the Namespace exists, there are no pauses, and the first levels are one transaction if they fit.
+
+A missing definition comes after its objects, which no client sees until then. What they own follows
+after a pause, so that the garbage collector finds the kind of its owner.
 
 Source: kubernetes pkg/controller/garbagecollector (absentOwnerCache, addDependentToOwners), and
 k8s.io/apiserver pkg/admission/plugin/namespace/lifecycle.
@@ -22,6 +25,8 @@ from typing import Final
 
 from conclave.cluster.kubernetes.layout import CLAIMS, SERVICES
 
+UNDEFINED: Final = -1_000
+DEFINITION: Final = -1
 FIRST: Final = 0
 WITHOUT_OWNER: Final = 1
 LAST_OBJECTS: Final = 1_000

@@ -1,38 +1,42 @@
-"""Refuses the objects that no restore may write, because Kubernetes would delete them again, or
-because two Services would share an address.
+"""Refuses the objects that no restore may write, because Kubernetes would delete them again, could
+not decode them, or would have two Services with one address.
 
 The checks read the newest state, also if the plan is older. A user may take minutes to confirm it.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from contextlib import contextmanager
 from datetime import UTC, datetime
 from functools import lru_cache
 from typing import Final
 
-from conclave.cluster.kubernetes.layout import DEFAULT_PREFIX, NAMESPACES, SERVICES, Layout
+from conclave.cluster.kubernetes.layout import DEFINITIONS, NAMESPACES, SERVICES, Layout, Place
 from conclave.cluster.kubernetes.stored import Stored, is_encrypted, read_stored
+from conclave.cluster.operations.keys.objects.collector import Collector
+from conclave.cluster.operations.keys.objects.definitions import Definitions
+from conclave.cluster.operations.keys.objects.owners import Owners
 from conclave.cluster.operations.keys.objects.services import Addresses, addresses_of, clashes
+from conclave.cluster.operations.keys.objects.subject import NAMED_MAX, Subject
 from conclave.cluster.operations.keys.plan import Omission, Write
 from conclave.cluster.operations.keys.request import Request, joined
-from conclave.cluster.operations.keys.sources import History
-from conclave.node.client.etcd_client import CallFailed
+from conclave.cluster.operations.keys.sources import History, Source, if_permitted
 from conclave.node.machine.interval import prefix_range
 from conclave.node.proto import kv_pb2
 
 NAMESPACES_MAX: Final = 10_000
 """The cached states of namespaces."""
-NAMED_MAX: Final = 3
 IN_SERVICES: Final = f"/{SERVICES}/".encode()
 
 
 class Review:
     """Call `note` for each write of a plan, and then `finish`. Both may raise ClientError."""
 
-    def __init__(self, history: History, request: Request) -> None:
-        self._history, self._request = history, request
+    def __init__(self, history: History, request: Request, source: Source) -> None:
+        self._history, self._request, self._layout = history, request, request.layout
+        self._owners, self._definitions = Owners(history), Definitions(history, source)
+        self.collector = Collector(self._owners, source.revision)
+        self.endangered: list[bytes] = []
+        """The objects that a garbage collector may delete unless it is restarted."""
         self.omissions: dict[bytes, Omission] = {}
         self.warnings: list[str] = []
         self._services: dict[bytes, Addresses] = {}
@@ -44,19 +48,28 @@ class Review:
     def note(self, write: Write, present: kv_pb2.KeyValue | None) -> None:
         """`present` is the state that the write replaces."""
         if write.value is None:
+            self._definitions.note_deletion(write.key)
             if IN_SERVICES in write.key:
                 self._services[write.key] = Addresses((), ())
         elif (wanted := read_stored(write.value)) or is_encrypted(write.value):
             self._check(write, wanted, read_stored(present.value) if present else None)
 
     def finish(self) -> None:
-        """Complete `omissions` and `warnings`."""
+        """Complete the attributes."""
         self._check_services()
+        self._check_definitions()
+        self._check_together()
+        with if_permitted("the owners", self.warnings):
+            self.endangered = self.collector.endangered(self.omissions)
+        self.warnings = [*dict.fromkeys(self.warnings)]
+
+    def _check_together(self) -> None:
+        """The checks that need the results of all others."""
         missing = self._missing_namespaces.keys() - self._written_namespaces
         for key in sorted(missing)[:NAMED_MAX]:
             self.warnings.append(
                 f"namespace {self._missing_namespaces[key][1]} does not exist, so Kubernetes "
-                f"rejects changes to its objects; to bring back all of it: {self._whole(key)}"
+                f"rejects new objects in it; to bring back all of it: {self._whole(key)}"
             )
 
     def refuse(self, key: bytes, reason: str, hint: str) -> None:
@@ -67,45 +80,69 @@ class Review:
     def _check(self, write: Write, wanted: Stored | None, present: Stored | None) -> None:
         """`wanted`: None = it is encrypted."""
         key = write.key
+        layout, place = self._locate(key, wanted)
         if wanted and wanted.deleted_s is not None:
             began = datetime.fromtimestamp(wanted.deleted_s, UTC)
             hint = f"choose a time before {began:%Y-%m-%dT%H:%M:%SZ}, when its deletion began"
             if _is_namespace(wanted):
-                layout = Layout.around(key, is_namespaced=False)
                 hint = f"{self._request.for_namespace(wanted.name, layout)}  # from before that"
             self.refuse(key, "it was already being deleted in that state", hint)
         elif present and present.deleted_s is not None:
             self.refuse(key, "it is being deleted now", waiting_hint(present))
-        elif wanted and _is_namespace(wanted):
+        elif place and place.directory == NAMESPACES:
             self._written_namespaces.add(key)
-        else:
-            self._check_namespace(key, wanted)
+        elif place and place.namespace:
+            self._check_namespace(key, layout, place.namespace)
+        if place and place.is_custom:
+            self._definitions.note(layout, place, key, wanted)
+        elif place and place.directory == DEFINITIONS and write.value:
+            self._definitions.note_definition(layout, place.name, write.value)
+        if write.outcome == "created" or (wanted and present and wanted.uid != present.uid):
+            self.collector.note_return(key, wanted)
+        if wanted and wanted.owners and not (present and present.owners == wanted.owners):
+            self.collector.note_owners(key, layout, wanted)
         if IN_SERVICES in key and write.value:
             if wanted:
                 self._services[key] = addresses_of(write.value)
             else:
-                self._warn("Services are encrypted, so their ports and IPs were not checked")
+                self.warnings.append(
+                    "Services are encrypted, so their ports and IPs were not checked"
+                )
 
-    def _check_namespace(self, key: bytes, wanted: Stored | None) -> None:
-        if wanted:
-            layout, name = Layout.around(key, is_namespaced=True), wanted.namespace
-        else:
-            layout = Layout.at(DEFAULT_PREFIX)
-            layout = layout if layout.place(key) else Layout.around(key, is_namespaced=True)
-            name = place.namespace if (place := layout.place(key)) else ""
-        if not name or not key.startswith(layout.prefix) or f"/{name}/".encode() not in key:
-            return
+    def _locate(self, key: bytes, wanted: Stored | None) -> tuple[Layout, Place | None]:
+        """The layout and the place of an object, also under a prefix that the request lacks."""
+        layout = self._layout
+        place = layout.place(key)
+        if not (place and _fits(place, wanted)):
+            layout = Layout.around(key, is_namespaced=not wanted or bool(wanted.namespace))
+            place = layout.place(key)
+        return layout, place if place and _fits(place, wanted) else None
+
+    def _check_namespace(self, key: bytes, layout: Layout, name: str) -> None:
         if self._is_terminating(layout, name):
-            reason = f"its namespace {name} is being deleted now"
-            self.refuse(key, reason, f"{wait_for_namespace(name)}, then run the command again")
+            hint = Subject.namespace(layout, name).waiting_hint
+            self.refuse(key, f"its namespace {name} is being deleted now", hint)
 
     def _read_namespace(self, layout: Layout, name: str) -> bool:
-        with self._if_permitted("the namespaces"):
+        with if_permitted("the namespaces", self.warnings):
             if found := self._history.get(key := layout.key(NAMESPACES, name)):
                 stored = read_stored(found.value)
                 return stored is not None and stored.deleted_s is not None
-            self._missing_namespaces[key] = layout, name
+            # An aggregated API server has no Namespaces under its prefix.
+            others = prefix_range(layout.key(NAMESPACES, ""))
+            if layout == self._layout or self._history.first_key(*others, 0):
+                self._missing_namespaces[key] = layout, name
         return False
+
+    def _check_definitions(self) -> None:
+        with if_permitted("the CustomResourceDefinitions", self.warnings):
+            for key, (_, reason, hint) in self._definitions.refusals(self.omissions):
+                self.refuse(key, reason, hint)
+        if self._definitions.has_unchecked:
+            self.warnings.append(
+                "CustomResourceDefinitions are encrypted, so the versions of their objects were "
+                "not checked"
+            )
 
     def _whole(self, key: bytes) -> str:
         layout, name = self._missing_namespaces[key]
@@ -115,7 +152,7 @@ class Review:
         wanted = {key: each for key, each in self._services.items() if key not in self.omissions}
         for prefix in {key[: key.index(IN_SERVICES)] + IN_SERVICES for key in wanted}:
             own = {key: each for key, each in wanted.items() if key.startswith(prefix)}
-            with self._if_permitted("the ports and IPs of other Services"):
+            with if_permitted("the ports and IPs of other Services", self.warnings):
                 found = self._history.between(*prefix_range(prefix))
                 present = {each.key: addresses_of(each.value) for each in found}
                 for key, address, other in clashes(own, present):
@@ -131,24 +168,6 @@ class Review:
                         or f"delete Service {namespace}/{name}, and then create it with a new IP",
                     )
 
-    @contextmanager
-    def _if_permitted(self, what: str) -> Iterator[None]:
-        """A user may have the permission for the restored keys alone."""
-        try:
-            yield
-        except CallFailed as error:
-            if not error.text.endswith("permission denied"):
-                raise
-            self._warn(f"{what} were not checked, because the user may not read them")
-
-    def _warn(self, text: str) -> None:
-        if text not in self.warnings:
-            self.warnings.append(text)
-
-
-def wait_for_namespace(name: str) -> str:
-    return joined(("kubectl", "wait", "--for=delete", f"namespace/{name}"))
-
 
 def waiting_hint(present: Stored) -> str:
     """For an object that is being deleted."""
@@ -158,3 +177,7 @@ def waiting_hint(present: Stored) -> str:
 
 def _is_namespace(stored: Stored) -> bool:
     return (stored.api_version, stored.kind) == ("v1", "Namespace")
+
+
+def _fits(place: Place, stored: Stored | None) -> bool:
+    return stored is None or place.namespace == stored.namespace

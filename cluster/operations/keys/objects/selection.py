@@ -1,53 +1,99 @@
-"""The keys of a namespace: its Namespace, and its objects of every resource."""
+"""The keys that a restore with `--namespace` or `--kind` compares."""
 
 from __future__ import annotations
 
+from abc import ABC, abstractmethod
 from collections.abc import Iterator
+from typing import Final
 
-from conclave.cluster.kubernetes.layout import NAMESPACES, Layout
-from conclave.cluster.operations.keys.sources import History, Snapshot
-from conclave.node.machine.interval import prefix_end, prefix_range
+from conclave.cluster.kubernetes.layout import CLAIMS, Layout, Place
+from conclave.cluster.kubernetes.stored import Stored, is_encrypted, read_stored
+from conclave.cluster.operations.keys.objects import volumes
+from conclave.cluster.operations.keys.objects.fields import is_disowned
+from conclave.cluster.operations.keys.objects.subject import Subject
+from conclave.cluster.operations.keys.plan import Omission, Write
+from conclave.cluster.operations.keys.request import Request
+from conclave.cluster.operations.keys.sources import History, Source
+from conclave.node.machine.interval import prefix_end
 from conclave.node.proto import kv_pb2
 
+STAYS: Final = Omission("skipped", "it exists, and stays as it is")
 
-class Selection:
-    """The keys of one namespace. The methods that read may raise as their source does."""
 
-    def __init__(self, layout: Layout, namespace: str) -> None:
-        self.layout, self.namespace = layout, namespace
-        self.namespace_key = layout.key(NAMESPACES, namespace)
-        self._segment = f"/{namespace}/".encode()
+class Selection(ABC):
+    """Call `check_present`, `wanted` and `present` in this order. All may raise ClusterError.
 
-    def keys(
-        self, source: History | Snapshot, revision: int, *, of_cluster: bool = False
-    ) -> Iterator[kv_pb2.KeyValue]:
-        """Yield them in order. `of_cluster` adds the objects of the other resources without
-        namespaces, because some of those belong to this one."""
-        if isinstance(source, Snapshot):
-            yield from source.between(
-                *prefix_range(self.layout.prefix),
-                revision,
-                lambda key: self.has(key) or (of_cluster and self._is_of_cluster(key)),
-            )
+    The attributes are complete when the keys of `wanted` have been read.
+    """
+
+    def __init__(self, history: History, request: Request) -> None:
+        self._history, self._request, self._layout = history, request, request.layout
+        self.warnings: list[str] = []
+        self.subjects: list[Subject] = []
+        self.missing: list[Subject] = []
+        """The subjects that the cluster lacks."""
+        self.volumes: dict[bytes, tuple[volumes.Binding, bytes]] = {}
+        """The PersistentVolumes of the selected claims in the source."""
+        self.has_encrypted_volumes = False
+        self.dependents: dict[bytes, tuple[Stored, bytes]] = {}
+        """The objects of the cluster that a selected Namespace owns in the source."""
+
+    @abstractmethod
+    def check_present(self) -> None:
+        """Raise `Conflict` if Kubernetes is deleting a subject, and would delete its objects."""
+
+    @abstractmethod
+    def wanted(self, source: Source) -> Iterator[kv_pb2.KeyValue]:
+        """Yield the keys of the source in their order, and then check that it has the request's."""
+
+    @abstractmethod
+    def present(self, revision: int) -> Iterator[kv_pb2.KeyValue]:
+        """Yield the keys of the cluster in their order; 0 = as they are now."""
+
+    @abstractmethod
+    def omission(self, write: Write, present: kv_pb2.KeyValue | None) -> Omission | None:
+        """Why a difference in a selected key is only reported; None = it is written."""
+
+    @abstractmethod
+    def _has_claim(self, key: bytes) -> bool:
+        """Whether the claim at a key is selected."""
+
+    def place(self, key: bytes) -> Place:
+        """That of a selected key."""
+        place = self._layout.place(key) or self._place_elsewhere(key)
+        assert place is not None
+        return place
+
+    def _place_elsewhere(self, key: bytes) -> Place | None:
+        layouts = (*self._layout.all[1:], Layout.around(key, is_namespaced=True))
+        return next((place for each in layouts if (place := each.place(key))), None)
+
+    def _note_volume(self, pair: kv_pb2.KeyValue) -> None:
+        self.has_encrypted_volumes |= is_encrypted(pair.value)
+        if self._request.namespace.encode() not in pair.value:  # cheaper than its decoding
             return
-        for directory, first in directories(source, self.layout, revision):
-            if self.namespace_key == directory + self.namespace.encode():
-                yield from source.between(self.namespace_key, b"", revision)
-            elif not self._is_of_cluster(first):
-                found = source.between(*prefix_range(directory + self._segment[1:]), revision)
-                yield from (each for each in found if self.has(each.key))
-            elif of_cluster:
-                yield from source.between(*prefix_range(directory), revision)
+        bound = volumes.binding_of(pair.value)
+        if bound and self._has_claim(self._layout.key(CLAIMS, bound.namespace, bound.name)):
+            self.volumes[pair.key] = bound, pair.value
 
-    def _is_of_cluster(self, key: bytes) -> bool:
-        place = self.layout.place(key)
-        return place is not None and not place.namespace and place.directory != NAMESPACES
 
-    def has(self, key: bytes) -> bool:
-        if self._segment not in key:
-            return key == self.namespace_key
-        place = self.layout.place(key)
-        return place is not None and place.namespace == self.namespace
+def of_survivor(wanted: bytes, present: bytes) -> Omission | None:
+    """For a dependent that has survived the deletion of its owner; None = it is written.
+
+    If another owner has kept it, the garbage collector has removed its reference to the deleted
+    one. Without that reference, it would be deleted with the other owner.
+    """
+    then, now = read_stored(wanted), read_stored(present)
+    if not (then and now and now.owners and {*now.owners} < {*then.owners}):
+        return STAYS
+    if is_disowned(wanted, present):
+        return None
+    owner = next(each for each in then.owners if each not in now.owners)
+    return Omission(
+        "refused",
+        f"it has lost its owner {owner.kind} {owner.name}, and has other changes since",
+        f"add that owner to its ownerReferences with kubectl edit; the UID is {owner.uid}",
+    )
 
 
 def directories(history: History, layout: Layout, revision: int) -> Iterator[tuple[bytes, bytes]]:

@@ -2,24 +2,16 @@
 
 import json
 import time
-from contextlib import ExitStack
 
 import pytest
 
 from conclave.cluster.kubernetes.protobuf import encode, unwrap, wrap
 from conclave.cluster.model.errors import BadRequest, Conflict, PartlyDone
-from conclave.cluster.operations import jobs
-from conclave.cluster.operations.access import Access
-from conclave.cluster.operations.keys import restore, sources
-from conclave.cluster.operations.keys.objects import order
+from conclave.cluster.operations.keys import restore
 from conclave.cluster.operations.params import RestoreKeys
-from conclave.node.client.etcd_client import EtcdClient
-from conclave.node.machine.interval import prefix_range
-from conclave.node.proto import rpc
 from conclave.tools.terminal.view.object_view import object_line
 from conclave.tools.terminal.view.restore_view import plan_lines
-from tests.support.api_member import ApiMember, ServedMember
-from tests.support.etcd_process import running_etcd
+from tests.support.restored_store import PRICES, SHOP, is_rising
 from tests.support.stored_objects import (
     CREATED_S,
     DEFINITION,
@@ -29,13 +21,12 @@ from tests.support.stored_objects import (
     custom,
     encrypted,
     entry,
+    in_cbor,
     namespace,
     service,
     volume,
 )
 
-SHOP = namespace("shop")
-PRICES = built_in("ConfigMap", "shop", "prices")
 FAMILY = [
     custom("shop", "first"),
     built_in("Deployment", "shop", "web", owner=("Widget", "first")),
@@ -44,68 +35,6 @@ FAMILY = [
 ]
 TOKEN = "kubernetes.io/service-account-token"
 CLAIM, VOLUME = claim("shop", "data", "pv-1"), volume("pv-1", "shop", "data")
-
-
-class Store(EtcdClient):
-    def __init__(self, address):
-        super().__init__([address], timeout_s=30)
-        self.access = Access(endpoints=[address], timeout_s=30)
-
-    def write(self, *pairs):
-        puts = [rpc.RequestOp(request_put=rpc.PutRequest(key=k, value=v)) for k, v in pairs]
-        return self.txn(rpc.TxnRequest(success=puts)).header.revision
-
-    def remove(self, *pairs):
-        for key, _ in pairs:
-            revision = self.delete_range(rpc.DeleteRangeRequest(key=key)).header.revision
-        return revision
-
-    def lose(self, *pairs, uid=""):
-        """Create the namespace, and delete it as Kubernetes does. Returns the good revision."""
-        revision = self.write(namespace("shop", uid=uid), *pairs)
-        self.write(namespace("shop", uid=uid, deleting=True))
-        self.remove(*pairs, SHOP)
-        return revision
-
-    def pairs(self):
-        key, range_end = prefix_range(b"")
-        return {e.key: e for e in self.range(rpc.RangeRequest(key=key, range_end=range_end)).kvs}
-
-    def values(self):
-        return {key: each.value for key, each in self.pairs().items()}
-
-    def revisions(self, *pairs):
-        found = self.pairs()
-        return [found[key].mod_revision for key, _ in pairs]
-
-    def restore(self, **params):
-        params = {"namespace": None if "key" in params else "shop"} | params
-        return jobs.restore_keys(self.access, RestoreKeys(**params))
-
-    def refusals(self, **params):
-        with pytest.raises((PartlyDone, Conflict)) as failure:
-            self.restore(**params)
-        keys = failure.value.data["keys"]
-        return {e["key"].encode(): f"{e['reason']}; {e['hint']}" for e in keys if "hint" in e}
-
-
-@pytest.fixture(
-    params=["conclave", pytest.param("etcd", marks=[pytest.mark.e2e, pytest.mark.long])]
-)
-def store(request, tmp_path, monkeypatch):
-    """No controller runs here, so nothing has to wait for one."""
-    monkeypatch.setattr(order, "PAUSE_S", 0)
-    monkeypatch.setattr(restore, "LOOK_AGAIN_S", 0)
-    monkeypatch.setattr(sources, "PROGRESS_S", 0.02)
-    with ExitStack() as stack:
-        if request.param == "etcd":
-            request.getfixturevalue("clusters")
-        server = running_etcd(tmp_path) if request.param == "etcd" else ServedMember(ApiMember())
-        yield stack.enter_context(Store(stack.enter_context(server).address))
-
-
-def is_rising(numbers):
-    return numbers == sorted(set(numbers))
 
 
 @pytest.mark.parametrize("has_file", [False, True])
@@ -392,6 +321,47 @@ def test_encrypted_objects_return_unchanged_after_their_owners_and_before_what_t
     assert any("Secret and widgets.example.com" in each for each in report["notes"])
 
 
+def test_objects_in_cbor_are_read_and_checked(store):
+    ending = in_cbor(custom("shop", "ending", deletionTimestamp="2030-01-01T00:00:30Z"))
+    widget, changed = (in_cbor(custom("shop", "first", spec={"sizes": [e]})) for e in "SL")
+    store.write(DEFINITION)
+    revision = store.lose(widget, ending, *FAMILY[1:])
+
+    plan = store.restore(dry_run=True)
+
+    assert "Widget.example.com" in [each["kind"] for each in plan["kinds"]]
+    assert not any("ncrypted" in each for each in plan["notes"])
+    assert [*store.refusals()] == [ending[0]]
+    assert is_rising(store.revisions(widget, *FAMILY[1:]))
+    store.write(changed)
+    report = store.restore(key=widget[0].decode(), revision=revision)
+    assert report["keys"][0]["fields"] == ["spec.sizes[0]"]
+
+
+@pytest.mark.parametrize("value", [b"apiVersion: v1\nkind: Secret\n", PRICES[1][:-9], b""])
+def test_object_in_an_unknown_encoding_is_refused_and_its_key_can_be_restored(store, value):
+    key = b"/registry/secrets/shop/db"
+    revision = store.lose(PRICES, (key, value))
+
+    refusal = store.refusals()[key]
+
+    assert "cannot read" in refusal
+    assert f"kv restore {key.decode()} --rev {revision}" in refusal
+    assert store.values() == dict([SHOP, PRICES])
+    assert store.restore(key=key.decode(), revision=revision)["created"] == 1
+
+
+def test_namespace_in_an_unknown_encoding_is_named_as_the_cause(store):
+    revision = store.write((SHOP[0], b"apiVersion: v1"), PRICES)
+    store.remove(SHOP, PRICES)
+
+    with pytest.raises(BadRequest, match="cannot read"):
+        store.restore()
+    with pytest.raises(Conflict, match="cannot read"):
+        store.restore(revision=revision)
+    assert store.values() == {}
+
+
 def test_encrypted_namespace_needs_a_time(store):
     revision = store.write(encrypted(SHOP))
     store.write(encrypted(SHOP, b"terminating"))
@@ -412,6 +382,72 @@ def test_another_prefix_is_restored_only_if_it_is_named(store):
     assert "--etcd-prefix" in mistake.value.hint
     store.restore(etcd_prefix="kubernetes.io")
     assert store.values() == dict(pairs)
+
+
+def below(prefix, pair):
+    return pair[0].replace(b"/registry", prefix, 1), pair[1]
+
+
+def route(prefix, name="web"):
+    metadata = {"name": name, "namespace": "shop", "uid": f"uid-{name}"}
+    found = {"kind": "Route", "apiVersion": "route.openshift.io/v1", "metadata": metadata}
+    return prefix + f"/routes/shop/{name}".encode(), json.dumps(found).encode()
+
+
+@pytest.mark.parametrize("has_file", [False, True])
+def test_objects_of_openshift_return_from_its_second_prefix(store, tmp_path, has_file):
+    space, prices = (below(b"/kubernetes.io", each) for each in (SHOP, PRICES))
+    pairs = [space, prices, route(b"/openshift.io"), encrypted(route(b"/openshift.io", "tls"))]
+    store.write(*pairs)
+    store.remove(*pairs)
+    (file := tmp_path / "a.db").write_bytes(b"".join(store.snapshot()))
+
+    report = store.restore(etcd_prefix="/kubernetes.io", snapshot=str(file) if has_file else None)
+
+    assert (store.values(), report["warnings"]) == (dict(pairs), [])
+    assert is_rising(store.revisions(pairs[2], space))
+
+
+@pytest.mark.parametrize("has_file", [False, True])
+@pytest.mark.parametrize("prefix", [b"/calico/v3", b"/registry/sample/example.com", b"/z"])
+def test_objects_under_an_unknown_prefix_are_refused_with_their_command(
+    store, tmp_path, prefix, has_file
+):
+    foreign = route(prefix)
+    other_cluster = [below(b"/tenant", each) for each in (SHOP, PRICES)]
+    revision = store.lose(PRICES, foreign, *other_cluster, (b"/app/carts/shop/a", b"3"))
+    (file := tmp_path / "a.db").write_bytes(b"".join(store.snapshot()))
+
+    refusals = store.refusals(snapshot=str(file) if has_file else None)
+
+    directory = foreign[0].removesuffix(b"web").decode()
+    assert [*refusals] == [foreign[0]]
+    assert f"kv restore {directory} --prefix " in refusals[foreign[0]]
+    assert store.restore(key=directory, prefix=True, revision=revision)["warnings"] == []
+    assert store.values() == dict([SHOP, PRICES, foreign])
+    assert store.restore(revision=revision)["refused"] == 0
+
+
+def test_cron_job_that_forgets_its_job_during_the_restore_is_written_again(store, monkeypatch):
+    def cron_job(schedule, active):
+        fields = {2: encode({1: schedule}), 3: encode({1: active} if active else {})}
+        return built_in("CronJob", "shop", "report", spec=fields)
+
+    wanted, job = cron_job("@daily", "a"), built_in("Job", "shop", "a", owner=("CronJob", "report"))
+
+    def restore_while(update):
+        def controller(_):
+            if wanted[0] in store.values() and job[0] not in store.values():
+                store.write(update)
+
+        store.lose(wanted, job)
+        monkeypatch.setattr(restore, "_wait", controller)
+        assert store.restore()["created"] == 3
+        return store.values()[wanted[0]]
+
+    assert restore_while(cron_job("@daily", "")) == wanted[1]
+    assert is_rising(store.revisions(job, wanted, SHOP))
+    assert restore_while(edited := cron_job("@hourly", "")) == edited[1]
 
 
 def test_deletion_that_began_before_the_compaction_is_not_mistaken_for_a_good_state(store):
@@ -521,7 +557,8 @@ def test_plan_names_the_changed_fields_and_no_value(store, tmp_path):
     [
         ({"namespace": "Shop"}, "not a valid name"),
         ({"namespace": "shop", "key": "/registry/x"}, "name of an object"),
-        ({"key": "a", "revision": 1, "kinds": ("Secret",)}, "need --namespace"),
+        ({"key": "a", "revision": 1, "etcd_prefix": "/a"}, "needs --namespace or --kind"),
+        ({"key": "/registry/x", "kinds": ("Secret",)}, "name of an object"),
     ],
 )
 def test_wrong_parameters_are_explained(params, message):
@@ -535,6 +572,8 @@ def test_wrong_parameters_are_explained(params, message):
         (PRICES[1], "ConfigMap shop/prices, age 1h00m, last written by kubectl, "),
         (namespace("a", deleting=True)[1], "Namespace a, age 1h00m, deletion began 58m20s ago, "),
         (FAMILY[0][1], "Widget shop/first, last written by kubectl, "),
+        (in_cbor(FAMILY[0])[1], "Widget shop/first, last written by kubectl, "),
+        (in_cbor(FAMILY[0])[1][:-9], None),
         (encrypted(PRICES)[1], "a Kubernetes object, encrypted with aesgcm, "),
         (PRICES[1][:-9], None),
         (b'{"apiVersion": "v1", "kind": "Config"}', None),
