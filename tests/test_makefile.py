@@ -222,7 +222,7 @@ def test_unusable_python_is_one_line(
 def test_misspelled_python_is_named(machine: Machine) -> None:
     (line,) = machine.make("PYTHON=pyhton3")
 
-    assert "PYTHON=pyhton3" in line
+    assert "PYTHON=pyhton3 does not run" in line
 
 
 @pytest.mark.parametrize(("first", "arguments"), [("3.15", []), ("3.12", ["PYTHON=python3.13"])])

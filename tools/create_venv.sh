@@ -125,10 +125,14 @@ $(candidates)
 END
 done
 
-if [ -z "$problem" ]; then
-    problem="conclave needs CPython 3.$oldest to 3.$newest"
-    [ -n "$chosen" ] && problem="$problem, which PYTHON=$chosen is not." ||
-        problem="$problem. Install one, such as Python 3.$newest_with_wheels."
-fi
-echo "$problem" >&2
+needed="conclave needs CPython 3.$oldest to 3.$newest."
+if [ -n "$problem" ]; then
+    echo "$problem"
+elif [ -z "$chosen" ]; then
+    echo "$needed Install one, such as Python 3.$newest_with_wheels."
+elif "$chosen" -c pass 2>/dev/null; then
+    echo "$needed Set PYTHON to one of these instead of $chosen."
+else
+    echo "PYTHON=$chosen does not run. Set PYTHON to a Python's path, or leave it unset."
+fi >&2
 exit 1
