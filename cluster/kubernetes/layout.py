@@ -17,7 +17,7 @@ import re
 from typing import Final, NamedTuple
 
 DEFAULT_PREFIX: Final = "/registry"
-COMPANIONS: Final = {b"/kubernetes.io/": b"/openshift.io/"}
+SECOND_PREFIXES: Final = {b"/kubernetes.io/": b"/openshift.io/"}
 """OpenShift keeps Routes and its other kinds in the same etcd, under a second prefix."""
 NAMESPACE_NAME: Final = re.compile(r"[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?")
 NAMESPACES: Final = "namespaces"
@@ -80,7 +80,7 @@ class Layout(NamedTuple):
     @property
     def all(self) -> tuple[Layout, ...]:
         """This layout, and then any other that is known to belong to its cluster."""
-        other = COMPANIONS.get(self.prefix)
+        other = SECOND_PREFIXES.get(self.prefix)
         return (self, Layout(other)) if other else (self,)
 
     def definition_key(self, directory: str) -> bytes:

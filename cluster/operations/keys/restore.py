@@ -43,9 +43,9 @@ from conclave.cluster.operations.keys.objects import deletion, order
 from conclave.cluster.operations.keys.objects.collector import RESTART
 from conclave.cluster.operations.keys.objects.controller_manager import controller_manager_of
 from conclave.cluster.operations.keys.objects.fields import changed_fields, is_object, is_reconciled
+from conclave.cluster.operations.keys.objects.parent import NAMED_MAX
 from conclave.cluster.operations.keys.objects.review import Review
 from conclave.cluster.operations.keys.objects.selected import SelectionReview
-from conclave.cluster.operations.keys.objects.subject import NAMED_MAX
 from conclave.cluster.operations.keys.plan import Keys, Plan, Tally, Write, key_of, listed
 from conclave.cluster.operations.keys.request import Request, joined
 from conclave.cluster.operations.keys.sources import Compacted, History, Snapshot, Source
@@ -400,9 +400,9 @@ class KeyRestore:
             names = ", ".join(_name(listed("deleted", key)) for key in gone[:NAMED_MAX])
             count = counted(len(gone), "restored object")
             self._warnings.append(f"Kubernetes has deleted {count} again, such as {names}")
-        subjects = (str(each) for each in objects.selection.subjects if each.key in gone)
+        parents = (str(each) for each in objects.selection.parents if each.key in gone)
         missed = (_name(listed("deleted", key)) for key in gone if objects.is_missed(key))
-        return next(chain(subjects, missed), None)
+        return next(chain(parents, missed), None)
 
     def completion(self) -> str:
         """The command that sends the rest of this plan, and keeps the changes since."""

@@ -12,7 +12,7 @@ fields              the fields that a write changes
 
 With `--namespace` or `--kind`:
 
-subject             the Namespace or the CustomResourceDefinition whose deletion is taken back
+parent              the Namespace or the CustomResourceDefinition whose deletion is taken back
 deletion            the last revision before that deletion began
 selection           the keys to compare: `of_namespace` or `of_kinds`
 selected            the review of those objects together

@@ -1,6 +1,6 @@
 """Finds the last revision before the deletion of a namespace, or of a definition, began.
 
-The search reads the versions of the subject's key, the newest first: from the cluster's history,
+The search reads the versions of the parent's key, the newest first: from the cluster's history,
 and then from one backup after the other.
 """
 
@@ -26,7 +26,7 @@ from conclave.cluster.operations.backups.label import Backup
 from conclave.cluster.operations.backups.shelf import Shelf
 from conclave.cluster.operations.backups.state import Wanted, fetching, shelf_of
 from conclave.cluster.operations.destination.encryption import Identity
-from conclave.cluster.operations.keys.objects.subject import Keys, Subject, subjects_of
+from conclave.cluster.operations.keys.objects.parent import Keys, Parent, parents_of
 from conclave.cluster.operations.keys.request import Request
 from conclave.cluster.operations.keys.sources import History, Snapshot, Version
 from conclave.node.errors import ConfigError
@@ -34,7 +34,7 @@ from conclave.node.machine.interval import prefix_range
 from conclave.node.proto import kv_pb2, rpc
 
 SHORT_LIFE_S: Final = 86_400
-"""A younger subject may only have replaced the one that the user misses."""
+"""A younger parent may only have replaced the one that the user misses."""
 
 
 class Period(NamedTuple):
@@ -49,7 +49,7 @@ class Deletion(NamedTuple):
     """The result of the search."""
 
     revision: int
-    """The last one at which the subject is known to be intact."""
+    """The last one at which the parent is known to be intact."""
     notes: list[str]
     warnings: list[str]
 
@@ -76,36 +76,36 @@ def in_cluster(history: History, request: Request, backups: Backups | None) -> D
         yield (each.state for each in found if each.state)
         yield from _definitions_in(request, backups) if backups else ()
 
-    subjects, others = subjects_of(request, definitions())
+    parents, others = parents_of(request, definitions())
     if others:
         raise BadRequest(
             f"--kind {others[0]} needs a time, because no CustomResourceDefinition of it is known",
             hint="check the kind and --etcd-prefix, or add --at 10m, --rev N or --from SNAPSHOT",
         )
-    return _first([_in_cluster(history, newest, request, each, backups) for each in subjects])
+    return _first([_in_cluster(history, newest, request, each, backups) for each in parents])
 
 
 def _in_cluster(
-    history: History, newest: int, request: Request, subject: Subject, backups: Backups | None
+    history: History, newest: int, request: Request, parent: Parent, backups: Backups | None
 ) -> Deletion:
-    own = list(_periods(history.versions(subject.key, b"", newest), newest))
-    search = _Search(request, subject, own, backups)
+    own = list(_periods(history.versions(parent.key, b"", newest), newest))
+    search = _Search(request, parent, own, backups)
     found, now = search.last_deletion(), own[0].state
     if found is None and now is not None:
         raise BadRequest(
-            f"{subject} exists, and no deletion of it is known",
+            f"{parent} exists, and no deletion of it is known",
             hint="for the objects of an earlier state, add --at 10m, --rev N or --from SNAPSHOT",
         )
     if found is None:
         where = "the history and the backups" if backups else "the history"
         raise BadRequest(
-            f"{subject} is not in {where} since revision {search.oldest}",
+            f"{parent} is not in {where} since revision {search.oldest}",
             hint="check the name and --etcd-prefix, or add --from SNAPSHOT",
             data={} if backups else {"cause": "there are no scheduled backups for older revisions"},
         )
     if now is not None and _uid(now) == _uid(found[0].state):
         raise Conflict(
-            f"{subject} exists again since its deletion, so the state to restore is unclear",
+            f"{parent} exists again since its deletion, so the state to restore is unclear",
             hint=f"{request.command(revision=found[0].last)}  # the state before that deletion; it "
             "takes back the changes since. For a later state, use --at",
         )
@@ -114,18 +114,18 @@ def _in_cluster(
 
 def in_backups(request: Request, backups: Backups) -> Deletion | None:
     """The last deletion in backups that the user has named; None = they have none."""
-    subjects, _ = subjects_of(request, _definitions_in(request, backups))
-    return _first_of(_Search(request, each, [], backups) for each in subjects)
+    parents, _ = parents_of(request, _definitions_in(request, backups))
+    return _first_of(_Search(request, each, [], backups) for each in parents)
 
 
 def in_snapshot(request: Request, snapshot: Snapshot) -> Deletion | None:
-    """None = each subject is intact at the end of the snapshot, or is not in its history."""
+    """None = each parent is intact at the end of the snapshot, or is not in its history."""
     searches = []
-    for subject in subjects_of(request, [snapshot.states(request.layout.key(DEFINITIONS, ""))])[0]:
-        periods = list(_periods(snapshot.versions(subject.key), snapshot.newest))
+    for parent in parents_of(request, [snapshot.states(request.layout.key(DEFINITIONS, ""))])[0]:
+        periods = list(_periods(snapshot.versions(parent.key), snapshot.newest))
         stored = read_stored(state.value) if (state := periods[0].state) else None
         if state is None or (stored and stored.deleted_s is not None):
-            searches.append(_Search(request, subject, periods, None))
+            searches.append(_Search(request, parent, periods, None))
     return _first_of(searches)
 
 
@@ -135,7 +135,7 @@ def _first_of(searches: Iterable[_Search]) -> Deletion | None:
 
 
 def _first(deletions: list[Deletion]) -> Deletion:
-    """One restore has one state, so it is the one that has all subjects."""
+    """One restore has one state, so it is the one that has all parents."""
     notes = [*chain.from_iterable(each.notes for each in deletions)]
     if len(deletions) > 1:
         notes.append("All kinds return as they were before the first of these deletions.")
@@ -148,9 +148,9 @@ class _Search:
     """Reads the periods only as far back as it needs them."""
 
     def __init__(
-        self, request: Request, subject: Subject, newest: list[Period], backups: Backups | None
+        self, request: Request, parent: Parent, newest: list[Period], backups: Backups | None
     ) -> None:
-        self._request, self._subject, self._key = request, subject, subject.key
+        self._request, self._parent, self._key = request, parent, parent.key
         self._earliest = newest[-1] if newest else None
         """The last period that was read."""
         self._pairs = pairwise(self._all(newest, backups))
@@ -161,16 +161,16 @@ class _Search:
         return self._earliest.first if self._earliest else 0
 
     def last_deletion(self, created: int = 0) -> tuple[Period, Period] | None:
-        """The next period of an intact subject that has ended, and the period after it.
+        """The next period of an intact parent that has ended, and the period after it.
 
-        With `created`, the search ends one period before the subject of that revision.
+        With `created`, the search ends one period before the parent of that revision.
         """
         for after, period in self._pairs:
             if period.state and not read_stored(period.state.value):
                 is_hidden = is_encrypted(period.state.value)
                 cause = "is encrypted" if is_hidden else "has an encoding that conclave cannot read"
                 raise BadRequest(
-                    f"{self._subject} {cause}, so the beginning of its deletion is unknown",
+                    f"{self._parent} {cause}, so the beginning of its deletion is unknown",
                     hint="add --at TIME or --rev N, from before the deletion began",
                 )
             is_same = _is_intact(after.state) and _uid(after.state) == _uid(period.state)
@@ -181,13 +181,13 @@ class _Search:
         return None
 
     def result(self, period: Period, after: Period) -> Deletion:
-        subject, revision = self._subject, period.last
+        parent, revision = self._parent, period.last
         assert period.state is not None
         intact = read_stored(period.state.value)
         ending = read_stored(after.state.value) if after.state else None
         began_s = ending.deleted_s if ending else None
         time = f", at {datetime.fromtimestamp(began_s, UTC):%Y-%m-%dT%H:%M:%SZ}" if began_s else ""
-        notes = [f"The deletion of {subject} began after revision {revision}{time}."]
+        notes = [f"The deletion of {parent} began after revision {revision}{time}."]
         if after.first > revision + 1:
             self._warnings.append(
                 f"the revisions {revision + 1} to {after.first - 1} are neither in the history nor "
@@ -198,7 +198,7 @@ class _Search:
             with suppress(ClusterError):  # such as backups whose key the user has not given
                 if earlier := self.last_deletion(period.state.create_revision):
                     self._warnings.append(
-                        f"{subject} was also deleted before; for the state before that "
+                        f"{parent} was also deleted before; for the state before that "
                         f"deletion: {self._request.command(revision=earlier[0].last)}"
                     )
         return Deletion(revision, notes, self._warnings)

@@ -24,8 +24,8 @@ from conclave.cluster.kubernetes.layout import (
 )
 from conclave.cluster.kubernetes.stored import Owner, is_encrypted, read_stored
 from conclave.cluster.model.errors import BadRequest
+from conclave.cluster.operations.keys.objects.parent import Parent, defines, name_of
 from conclave.cluster.operations.keys.objects.selection import Selection, directories, of_survivor
-from conclave.cluster.operations.keys.objects.subject import Subject, defines, name_of
 from conclave.cluster.operations.keys.plan import Omission, Write
 from conclave.cluster.operations.keys.request import Request
 from conclave.cluster.operations.keys.sources import History, Snapshot, Source
@@ -61,7 +61,7 @@ class KindSelection(Selection):
     def check_present(self) -> None:
         for each in self._definitions(Source(self._history, 0)):
             objects = prefix_range(self._layout.key(directory_defined_by(name_of(each)), ""))
-            self._subject_of(each).check_present(each.value, self._history.between(*objects))
+            self._parent_of(each).check_present(each.value, self._history.between(*objects))
 
     def wanted(self, source: Source) -> Iterator[kv_pb2.KeyValue]:
         """`present` needs the companions, so they are found before the first key is read."""
@@ -100,20 +100,20 @@ class KindSelection(Selection):
 
     def _note_definition(self, then: kv_pb2.KeyValue, revision: int) -> None:
         """A key that was created again, also by a restore, shows a deletion too."""
-        now, subject = self._history.get(then.key), self._subject_of(then)
+        now, parent = self._history.get(then.key), self._parent_of(then)
         if now and now.create_revision == then.create_revision:
             return
-        subject.check_source(then.value, self._request, revision)
-        self.subjects.append(subject)
-        self.missing += [] if now else [subject]
+        parent.check_source(then.value, self._request, revision)
+        self.parents.append(parent)
+        self.missing += [] if now else [parent]
         self._companions.add(then.key)
         directory = directory_defined_by(name_of(then))
         self._lost[directory] = "" if self._is_chosen(self.place(then.key)) else self._request.name
         if definition := read_definition(then.value):
             self._directory_of[directory.partition("/")[0], definition.kind] = directory
 
-    def _subject_of(self, definition: kv_pb2.KeyValue) -> Subject:
-        return Subject.definition(self._layout, name_of(definition))
+    def _parent_of(self, definition: kv_pb2.KeyValue) -> Parent:
+        return Parent.definition(self._layout, name_of(definition))
 
     # Their dependents.
 

@@ -13,8 +13,8 @@ from conclave.cluster.kubernetes.kinds import is_of_kind, kind_at
 from conclave.cluster.kubernetes.layout import NAMESPACES, VOLUMES, Place
 from conclave.cluster.kubernetes.stored import Stored, is_encrypted, read_stored
 from conclave.cluster.model.errors import BadRequest
+from conclave.cluster.operations.keys.objects.parent import Parent
 from conclave.cluster.operations.keys.objects.selection import Selection, directories
-from conclave.cluster.operations.keys.objects.subject import Subject
 from conclave.cluster.operations.keys.plan import Omission, Write
 from conclave.cluster.operations.keys.request import Request
 from conclave.cluster.operations.keys.sources import History, Snapshot, Source, if_permitted
@@ -28,8 +28,8 @@ class NamespaceSelection(Selection):
 
     def __init__(self, history: History, request: Request) -> None:
         super().__init__(history, request)
-        self._subject = Subject.namespace(self._layout, request.namespace)
-        self.subjects = [self._subject]
+        self._parent = Parent.namespace(self._layout, request.namespace)
+        self.parents = [self._parent]
         self._segment = f"/{request.namespace}/".encode()
         self._twin_end = f"/{NAMESPACES}/{request.namespace}".encode()
         self._other_clusters: set[bytes] = set()
@@ -37,15 +37,15 @@ class NamespaceSelection(Selection):
         self._other_kinds: set[str] = set()
 
     def check_present(self) -> None:
-        found = self._history.get(self._subject.key)
-        self.missing = [] if found else [self._subject]
+        found = self._history.get(self._parent.key)
+        self.missing = [] if found else [self._parent]
         if found:
-            self._subject.check_present(found.value, self._keys(Source(self._history, 0)))
+            self._parent.check_present(found.value, self._keys(Source(self._history, 0)))
 
     def wanted(self, source: Source) -> Iterator[kv_pb2.KeyValue]:
         own, matches = None, 0
         for each in self._keys(source, of_cluster=True):
-            if each.key == self._subject.key:
+            if each.key == self._parent.key:
                 own = each.value
             elif each.key.startswith(self._layout.key(VOLUMES, "")):
                 self._note_volume(each)
@@ -54,7 +54,7 @@ class NamespaceSelection(Selection):
                 self._note_dependent(each)
                 continue
             if self._is_chosen(each):
-                matches += each.key != self._subject.key
+                matches += each.key != self._parent.key
                 yield each
         self._check_source(own, matches, source.revision)
 
@@ -78,7 +78,7 @@ class NamespaceSelection(Selection):
     def _is_chosen(self, pair: kv_pb2.KeyValue) -> bool:
         if not (self._request.kinds or self._request.key):
             return True
-        if pair.key == self._subject.key and self.missing:
+        if pair.key == self._parent.key and self.missing:
             return True
         place, stored = self.place(pair.key), read_stored(pair.value)
         self._other_kinds.add(kind_at(place, stored))
@@ -92,25 +92,25 @@ class NamespaceSelection(Selection):
         return self._has(key) and self._fits(self.place(key))
 
     def _note_dependent(self, pair: kv_pb2.KeyValue) -> None:
-        name = self._subject.name
+        name = self._parent.name
         stored = read_stored(pair.value) if name.encode() in pair.value else None
         is_owned = stored and ("Namespace", name) in ((e.kind, e.name) for e in stored.owners)
         if stored and is_owned and self._fits(self.place(pair.key)):
             self.dependents[pair.key] = stored, pair.value
 
     def _check_source(self, own: bytes | None, matches: int, revision: int) -> None:
-        request, subject = self._request, self._subject
+        request, parent = self._request, self._parent
         state = request.state_text(revision)
         if own is None:
             hint = f"check the name and --etcd-prefix; or {request.before_deletion()}"
-            raise BadRequest(f"{subject} does not exist at {state}", hint=hint)
-        subject.check_source(own, request, revision)
+            raise BadRequest(f"{parent} does not exist at {state}", hint=hint)
+        parent.check_source(own, request, revision)
         is_narrow = request.kinds or request.key
-        is_itself = is_narrow and self._fits(self.place(subject.key), read_stored(own))
+        is_itself = is_narrow and self._fits(self.place(parent.key), read_stored(own))
         if is_narrow and not (matches or is_itself or request.delete_extras):
             kinds = listed(sorted(self._other_kinds))
             hint = f"check the kind and the name. It has {kinds or 'no objects'}"
-            raise BadRequest(f"{subject} has no such object at {state}", hint=hint)
+            raise BadRequest(f"{parent} has no such object at {state}", hint=hint)
 
     # All keys of the namespace.
 
@@ -128,8 +128,8 @@ class NamespaceSelection(Selection):
             return
         yield from self._search(b"\0", self._layout.prefix, source.revision)
         for directory, first in directories(self._history, self._layout, source.revision):
-            if self._subject.key == directory + self._subject.name.encode():
-                yield from source.between(self._subject.key, b"")
+            if self._parent.key == directory + self._parent.name.encode():
+                yield from source.between(self._parent.key, b"")
             elif self._layout.place(first) is None:
                 yield from self._search(*prefix_range(directory), source.revision)
             elif not self._is_of_cluster(first):
@@ -150,9 +150,9 @@ class NamespaceSelection(Selection):
 
     def _may_have(self, key: bytes) -> bool:
         """Whether a key looks like one of the namespace. It notes the keys of other clusters."""
-        if key.endswith(self._twin_end) and key != self._subject.key:
+        if key.endswith(self._twin_end) and key != self._parent.key:
             self._other_clusters.add(key[: 1 - len(self._twin_end)])
-        return key == self._subject.key or key[: key.rfind(b"/") + 1].endswith(self._segment)
+        return key == self._parent.key or key[: key.rfind(b"/") + 1].endswith(self._segment)
 
     def _own_among(self, found: Iterable[kv_pb2.KeyValue]) -> Iterator[kv_pb2.KeyValue]:
         for each in found:
@@ -167,7 +167,7 @@ class NamespaceSelection(Selection):
         if not self._place_elsewhere(pair.key) or pair.key.startswith((*self._other_clusters,)):
             return False
         stored = read_stored(pair.value)
-        return stored.namespace == self._subject.name if stored else is_encrypted(pair.value)
+        return stored.namespace == self._parent.name if stored else is_encrypted(pair.value)
 
     def _is_of_cluster(self, key: bytes) -> bool:
         place = self._layout.place(key)
@@ -175,6 +175,6 @@ class NamespaceSelection(Selection):
 
     def _has(self, key: bytes) -> bool:
         if self._segment not in key:
-            return key == self._subject.key
+            return key == self._parent.key
         place = self._layout.place(key)
-        return place is not None and place.namespace == self._subject.name
+        return place is not None and place.namespace == self._parent.name

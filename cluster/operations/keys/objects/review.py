@@ -15,8 +15,8 @@ from conclave.cluster.kubernetes.stored import Stored, is_encrypted, read_stored
 from conclave.cluster.operations.keys.objects.collector import Collector
 from conclave.cluster.operations.keys.objects.definitions import Definitions
 from conclave.cluster.operations.keys.objects.owners import Owners
+from conclave.cluster.operations.keys.objects.parent import NAMED_MAX, Parent
 from conclave.cluster.operations.keys.objects.services import Addresses, addresses_of, clashes
-from conclave.cluster.operations.keys.objects.subject import NAMED_MAX, Subject
 from conclave.cluster.operations.keys.plan import Omission, Write
 from conclave.cluster.operations.keys.request import Request, joined
 from conclave.cluster.operations.keys.sources import History, Source, if_permitted
@@ -120,7 +120,7 @@ class Review:
 
     def _check_namespace(self, key: bytes, layout: Layout, name: str) -> None:
         if self._is_terminating(layout, name):
-            hint = Subject.namespace(layout, name).waiting_hint
+            hint = Parent.namespace(layout, name).waiting_hint
             self.refuse(key, f"its namespace {name} is being deleted now", hint)
 
     def _read_namespace(self, layout: Layout, name: str) -> bool:

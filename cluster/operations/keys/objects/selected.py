@@ -181,9 +181,9 @@ class SelectionReview(Review):
     # The objects together.
 
     def _check_together(self) -> None:
-        self._refuse_without_container()
+        self._refuse_without_parent()
         self._leave_out_orphans()
-        self._check_subjects()
+        self._check_parents()
         self._refuse_void_tokens()
         self._add_volumes()
         self._add_dependents()
@@ -204,7 +204,7 @@ class SelectionReview(Review):
     def _is_kept(self, key: bytes) -> bool:
         return key in self._objects and key not in self.omissions
 
-    def _refuse_without_container(self) -> None:
+    def _refuse_without_parent(self) -> None:
         """An object needs its namespace and its definition."""
         missing = {
             name: self._whole(key)
@@ -230,13 +230,13 @@ class SelectionReview(Review):
                 reason = "its CustomResourceDefinition does not exist, or is being deleted"
                 self.refuse(key, reason, f"install it again; or {command}")
 
-    def _check_subjects(self) -> None:
-        for subject in self.selection.subjects:
-            omitted = self.omissions.get(subject.key)
+    def _check_parents(self) -> None:
+        for parent in self.selection.parents:
+            omitted = self.omissions.get(parent.key)
             if omitted and omitted.outcome == "refused":
-                raise Conflict(f"{subject} cannot be restored: {omitted.reason}", hint=omitted.hint)
+                raise Conflict(f"{parent} cannot be restored: {omitted.reason}", hint=omitted.hint)
             if omitted is CREATED_AGAIN:
-                self.warnings.append(f"{subject} was created again, and keeps its new UID")
+                self.warnings.append(f"{parent} was created again, and keeps its new UID")
 
     def _leave_out_orphans(self) -> None:
         """The garbage collector deletes an object if it takes all its owners for missing."""

@@ -10,7 +10,7 @@ from conclave.cluster.kubernetes.layout import CLAIMS, Layout, Place
 from conclave.cluster.kubernetes.stored import Stored, is_encrypted, read_stored
 from conclave.cluster.operations.keys.objects import volumes
 from conclave.cluster.operations.keys.objects.fields import is_disowned
-from conclave.cluster.operations.keys.objects.subject import Subject
+from conclave.cluster.operations.keys.objects.parent import Parent
 from conclave.cluster.operations.keys.plan import Omission, Write
 from conclave.cluster.operations.keys.request import Request
 from conclave.cluster.operations.keys.sources import History, Source
@@ -29,9 +29,9 @@ class Selection(ABC):
     def __init__(self, history: History, request: Request) -> None:
         self._history, self._request, self._layout = history, request, request.layout
         self.warnings: list[str] = []
-        self.subjects: list[Subject] = []
-        self.missing: list[Subject] = []
-        """The subjects that the cluster lacks."""
+        self.parents: list[Parent] = []
+        self.missing: list[Parent] = []
+        """The parents that the cluster lacks."""
         self.volumes: dict[bytes, tuple[volumes.Binding, bytes]] = {}
         """The PersistentVolumes of the selected claims in the source."""
         self.has_encrypted_volumes = False
@@ -40,7 +40,7 @@ class Selection(ABC):
 
     @abstractmethod
     def check_present(self) -> None:
-        """Raise `Conflict` if Kubernetes is deleting a subject, and would delete its objects."""
+        """Raise `Conflict` if Kubernetes is deleting a parent, and would delete its objects."""
 
     @abstractmethod
     def wanted(self, source: Source) -> Iterator[kv_pb2.KeyValue]:

@@ -1,7 +1,7 @@
-"""The *subject* of a restore: a Namespace or a CustomResourceDefinition.
+"""A *parent* is a Namespace or a CustomResourceDefinition, whose deletion a restore takes back.
 
 Kubernetes deletes both in the same way. It sets their deletionTimestamp, deletes their objects, and
-then deletes the subject itself.
+then deletes the parent itself.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ NAMED_MAX: Final = 3
 Keys = Iterable[kv_pb2.KeyValue]
 
 
-class Subject(NamedTuple):
+class Parent(NamedTuple):
     """`str` gives its kind and its name."""
 
     kind: str
@@ -39,11 +39,11 @@ class Subject(NamedTuple):
     key: bytes
 
     @classmethod
-    def namespace(cls, layout: Layout, name: str) -> Subject:
+    def namespace(cls, layout: Layout, name: str) -> Parent:
         return cls("namespace", name, layout.key(NAMESPACES, name))
 
     @classmethod
-    def definition(cls, layout: Layout, name: str) -> Subject:
+    def definition(cls, layout: Layout, name: str) -> Parent:
         return cls("CustomResourceDefinition", name, layout.key(DEFINITIONS, name))
 
     def __str__(self) -> str:
@@ -77,8 +77,8 @@ class Subject(NamedTuple):
             )
 
 
-def subjects_of(request: Request, histories: Iterable[Keys]) -> tuple[list[Subject], list[str]]:
-    """The subjects of a request, and its kinds that have none.
+def parents_of(request: Request, histories: Iterable[Keys]) -> tuple[list[Parent], list[str]]:
+    """The parents of a request, and its kinds that have none.
 
     Args:
         histories: each has earlier states of definitions. They are read until all kinds are found.
@@ -88,14 +88,14 @@ def subjects_of(request: Request, histories: Iterable[Keys]) -> tuple[list[Subje
     """
     layout = request.layout
     if request.namespace:
-        return [Subject.namespace(layout, request.namespace)], []
+        return [Parent.namespace(layout, request.namespace)], []
     names = {kind: _stated_name(request, kind) for kind in request.kinds}
     sought = [kind for kind, name in names.items() if not name and not is_built_in(kind)]
     for states in histories if sought else ():
         names |= _find_names(sought, states)
         if not (sought := [kind for kind in sought if not names[kind]]):
             break
-    found = [Subject.definition(layout, name) for name in dict.fromkeys(names.values()) if name]
+    found = [Parent.definition(layout, name) for name in dict.fromkeys(names.values()) if name]
     return found, [kind for kind, name in names.items() if not name]
 
 
