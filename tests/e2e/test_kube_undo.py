@@ -13,7 +13,7 @@ import pytest
 
 from conclave.tools.cli.framework.exit import Exit
 from tests.e2e.conftest import ENGINES
-from tests.support.control_plane import NEEDS_ALL, SEARCH_PATH, ControlPlane, needs
+from tests.support.control_plane import NEEDS_ALL, SEARCH_PATH, ControlPlane, Kubectl, needs
 from tests.support.explored_plane import NEEDS_KOPF
 from tests.support.polling import until
 from tests.support.recovery import conclave, document
@@ -25,39 +25,6 @@ SHOP = Path(__file__).with_name("shop")
 MAPS = "/api/v1/namespaces/shop/configmaps"
 KINDS = "all,secrets,configmaps,serviceaccounts,pvc,ingresses,endpointslices,controllerrevisions"
 RESTORE = ("kv", "restore", "--namespace", "shop")
-
-
-class Kubectl:
-    def __init__(self, plane, home):
-        self.variables = plane.environment(home)
-
-    def __call__(self, words, program="kubectl"):
-        ran = self.run(words, program)
-        assert ran.returncode == 0, ran.stderr
-        return ran.stdout
-
-    def run(self, words, program="kubectl"):
-        command = [program, *words.split()]
-        return subprocess.run(
-            command, env=self.variables, text=True, timeout=180, capture_output=True
-        )
-
-    def items(self, kinds):
-        return json.loads(self(f"get {kinds} -n shop -o json"))["items"]
-
-    def uids(self, kinds):
-        return {(e["kind"], e["metadata"]["name"]): e["metadata"]["uid"] for e in self.items(kinds)}
-
-    def await_pods(self, number):
-        def are_ready():
-            conditions = (each["status"].get("conditions", ()) for each in self.items("pods"))
-            ready = [
-                {"Ready": "True"}.items() <= {c["type"]: c["status"] for c in each}.items()
-                for each in conditions
-            ]
-            return ready == [True] * number
-
-        until(are_ready, f"{number} ready pods")
 
 
 def backed_up(fresh, tmp_path, *options):

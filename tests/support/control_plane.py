@@ -27,6 +27,7 @@ from conclave.tools.pytest.kube import (
 )
 from tests.support.kube_client import KubeClient
 from tests.support.live_cluster import LiveCluster
+from tests.support.polling import until
 
 DEADLINE_S = 300.0
 """Only ends a hang."""
@@ -104,3 +105,49 @@ class ControlPlane:
         assert ran.returncode == 0, ran.stderr
         found: dict[str, Any] = json.loads(ran.stdout)
         return found
+
+
+class Kubectl:
+    """Runs kubectl on a control plane. Its lists are those of the namespace `shop`."""
+
+    def __init__(self, plane, home):
+        self.variables = plane.environment(home)
+
+    def __call__(self, words, program="kubectl"):
+        ran = self.run(words, program)
+        assert ran.returncode == 0, ran.stderr
+        return ran.stdout
+
+    def run(self, words, program="kubectl"):
+        command = [program, *words.split()]
+        return subprocess.run(
+            command, env=self.variables, text=True, timeout=180, capture_output=True
+        )
+
+    def shell(self, line):
+        subprocess.run(["/bin/sh", "-c", line], env=self.variables, timeout=180, check=True)
+
+    def apply(self, found):
+        """Create or update an object, and return it."""
+        command = ["kubectl", "apply", "-f", "-", "-o", "json"]
+        sent = json.dumps(found).encode()
+        return json.loads(
+            subprocess.check_output(command, env=self.variables, input=sent, timeout=180)
+        )
+
+    def items(self, kinds):
+        return json.loads(self(f"get {kinds} -n shop -o json"))["items"]
+
+    def uids(self, kinds):
+        return {(e["kind"], e["metadata"]["name"]): e["metadata"]["uid"] for e in self.items(kinds)}
+
+    def await_pods(self, number):
+        def are_ready():
+            conditions = (each["status"].get("conditions", ()) for each in self.items("pods"))
+            ready = [
+                {"Ready": "True"}.items() <= {c["type"]: c["status"] for c in each}.items()
+                for each in conditions
+            ]
+            return ready == [True] * number
+
+        until(are_ready, f"{number} ready pods")
