@@ -41,7 +41,7 @@ MEANINGS: Mapping[Exit, str] = {
     Exit.TIMED_OUT: "the command timed out",
     Exit.PARTLY_DONE: "some nodes or requests failed; `conclave health`: degraded; "
     "`conclave diagnose` found a cause; `conclave snapshot save` had no quorum; "
-    "`conclave snapshot verify` found a problem",
+    "`conclave snapshot verify` found a problem; `conclave kv restore` left something to do",
     Exit.DEGRADED: "the cluster is not ready (for example, quorum is lost), "
     "or `conclave health` reports it as unavailable",
     Exit.CONFLICT: "the command conflicts with the cluster's current state",
