@@ -9,10 +9,10 @@ Source: LevelDB doc/table_format.md, table/block_builder.cc, table/filter_block.
 
 import time
 from itertools import chain
-from os.path import commonprefix
 from typing import Final
 
 from conclave.chunks import Chunk, chunks
+from conclave.prefix import common_length
 from conclave.store.engine import Engine, Ranges
 
 GARBAGE_FRACTION_MAX: Final = 0.05
@@ -63,8 +63,8 @@ def table_bytes(chunk: Chunk, block_bytes: int) -> float:
     """
     count, size = len(chunk), sum(map(len, chain.from_iterable(chunk)))
     pairs = list(zip(chunk[::_SAMPLE_RECORDS], chunk[1::_SAMPLE_RECORDS], strict=False))
-    prefixes = (commonprefix((one[0], other[0])) for one, other in pairs)  # noqa: RUF071  no paths
-    shared = sum(map(len, prefixes)) // max(1, len(pairs))
+    lengths = (common_length((one[0], other[0])) for one, other in pairs)
+    shared = sum(lengths) // max(1, len(pairs))
     stored = max(count, size + count * (_RECORD_OVERHEAD_BYTES - shared))
     blocks = count / (block_bytes * count // stored + 1)
     return stored + blocks * (_BLOCK_OVERHEAD_BYTES + 2 * shared)

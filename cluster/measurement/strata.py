@@ -19,10 +19,10 @@ from collections import defaultdict
 from collections.abc import Callable, Generator
 from heapq import heapify, heappop, heappush
 from itertools import cycle
-from os.path import commonprefix
 from typing import Final, NamedTuple
 
 from conclave.cluster.measurement.prefixes import PREFIX_BYTES_MAX, cut_prefix
+from conclave.prefix import common_length
 
 PAGE_KEYS_MAX: Final = 16
 FIRST_PAGE_KEYS_MAX: Final = 4
@@ -214,7 +214,7 @@ def _successor(prefix: bytes) -> bytes | None:
 def _shared_prefix(first: bytes, end: bytes | None) -> bytes:
     """The beginning that all keys from `first` to before `end` have."""
     first = first[:DEPTH_MAX]
-    depth = len(commonprefix([first, end])) if end else 0  # noqa: RUF071  these are not paths
+    depth = common_length([first, end]) if end else 0
     while depth < len(first):
         after = _successor(first[: depth + 1])
         if after is not None and (end is None or after < end):

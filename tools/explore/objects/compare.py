@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 from itertools import product
-from os.path import commonprefix
 from typing import Final, Literal
 
 import msgspec
 
 from conclave.cluster.model.trace import CUT
+from conclave.prefix import common_length
 from conclave.tools.explore.objects.fields import Fields
 from conclave.tools.explore.objects.snapshot import Objects
 
@@ -107,7 +107,7 @@ def lines_of(value: str) -> list[str]:
 
 def common_start(texts: Sequence[str]) -> str:
     """Return the characters with which all texts begin."""
-    return commonprefix(texts)  # noqa: RUF071  these are not paths
+    return texts[0][: common_length(texts)] if texts else ""
 
 
 def differences(

@@ -12,10 +12,10 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Sequence
 from difflib import SequenceMatcher
-from os.path import commonprefix
 from typing import Final
 
 from conclave.cluster.model.trace import CUT
+from conclave.prefix import common_length
 from conclave.tools.explore.objects.compare import ABSENT, SHOWN_MAX, Difference, lines_of
 
 PIECE: Final = re.compile(r"\$\{\w+\}|\(hidden\)|\w+|\W")
@@ -70,8 +70,8 @@ def _differing_part(found: str, clean: str) -> str:
     if len(found) <= SHOWN_MAX:
         return found
     own, other = PIECE.findall(found), PIECE.findall(clean)
-    before = len(commonprefix([own, other]))  # noqa: RUF071  these are not paths
-    after = len(commonprefix([own[before:][::-1], other[before:][::-1]]))  # noqa: RUF071
+    before = common_length([own, other])
+    after = common_length([own[before:][::-1], other[before:][::-1]])
     if after > CONTEXT_PIECES:
         own[CONTEXT_PIECES - after :] = [CUT]
     if before > CONTEXT_PIECES:

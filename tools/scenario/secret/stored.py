@@ -12,9 +12,9 @@ import re
 from base64 import b64encode
 from bisect import bisect_left
 from collections.abc import Iterable, Iterator
-from os.path import commonprefix
 from typing import Final
 
+from conclave.prefix import common_length
 from conclave.tools.scenario.secret.fields import Named, fields_of
 from conclave.tools.scenario.secret.hiding import (
     CHARACTERS_MIN,
@@ -99,7 +99,7 @@ class StoredValues:
         rest = text[at : at + STEP + BEGINNING_MIN]
         place = bisect_left(self._sorted, rest)
         neighbours = self._sorted[max(0, place - 1) : place + 1]
-        longest = max(len(commonprefix([rest, each])) for each in neighbours)  # noqa: RUF071
+        longest = max(common_length([rest, each]) for each in neighbours)
         for length in range(longest, CHARACTERS_MIN - 1, -1):
             found = rest[:length]
             if found in self._names:
