@@ -5,7 +5,7 @@ Objects are stored by their path. There are no controllers, no selectors and no 
 
 import asyncio
 import json
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, closing
 
 from conclave.tools.kube.client.client import KubeClient
 from conclave.tools.kube.client.kubeconfig import Server
@@ -34,8 +34,9 @@ class SmallApiServer:
         async with await loop.create_server(lambda: Http1Protocol(self._handle), "127.0.0.1") as it:
             port = it.sockets[0].getsockname()[1]
             client = KubeClient(Server(host="127.0.0.1", port=port, tls=None))
-            yield client
-            client.close()
+            # From Python 3.12 on, the server waits for its connections, also after an error.
+            with closing(client):
+                yield client
 
     async def until(self, holds):
         """Wait until something holds. It is asked after each change."""

@@ -2,6 +2,7 @@
 
 import asyncio
 import re
+import socket
 from contextlib import asynccontextmanager
 from copy import deepcopy
 from dataclasses import replace
@@ -12,7 +13,7 @@ from conclave.tools.kube.errors import BadProbe
 from conclave.tools.kube.probe import reconcile
 from conclave.tools.kube.probe.reconcile import Asked
 from conclave.tools.kube.probe.rollout import begin_rollout
-from conclave.tools.kube.probe.service import User
+from conclave.tools.kube.probe.service import HOST, User, serve
 from tests.support.small_api_server import SmallApiServer, merged
 
 SHELF = "/apis/test.example/v1/namespaces/default/shelves/a"
@@ -234,3 +235,18 @@ def test_other_probes_refuse_a_change_that_is_not_stored(start, field):
 
     with pytest.raises(BadProbe, match=f"did not store {field}"):
         asyncio.run(run())
+
+
+def test_failed_probe_ends_although_a_connection_is_open():
+    with socket.create_server((HOST, 0)) as free:
+        port = free.getsockname()[1]
+
+    async def run(idle):
+        async with Mutating().running() as client:
+            serving = asyncio.create_task(serve(User(client, "create"), port))
+            while idle.connect_ex((HOST, port)) and not serving.done():
+                await asyncio.sleep(0)
+            await asyncio.wait_for(serving, 20)
+
+    with socket.socket() as idle, pytest.raises(BadProbe):
+        asyncio.run(run(idle))

@@ -16,6 +16,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import closing
 from http import HTTPStatus
 from typing import Final
 
@@ -133,8 +134,9 @@ class Machines:
             pages.get(request.path, self._handle)(request, responder)
 
         loop = asyncio.get_running_loop()
-        async with await loop.create_server(lambda: Http1Protocol(route), HOST, port) as it:
-            await it.serve_forever()
+        # On some Pythons, a cancelled `serve_forever` waits until the clients have disconnected.
+        with closing(await loop.create_server(lambda: Http1Protocol(route), HOST, port)):
+            await loop.create_future()
 
     def _handle(self, request: Request, responder: Responder) -> None:
         _, verb, name = [*request.path.split("/"), "", ""][:3]

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import asyncio
 import time
+from contextlib import closing
 from http import HTTPStatus
 from itertools import count
 from typing import Final
@@ -149,7 +150,8 @@ async def serve(user: User, port: int) -> None:
         task.add_done_callback(waiting.discard)
         responder.on_disconnect = lambda: _cancel(task)
 
-    async with await loop.create_server(lambda: Http1Protocol(handle), HOST, port):
+    # From Python 3.12 on, `async with` would wait until the clients close their connections.
+    with closing(await loop.create_server(lambda: Http1Protocol(handle), HOST, port)):
         await user.run()
 
 
