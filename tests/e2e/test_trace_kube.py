@@ -18,6 +18,7 @@ from msgspec.structs import replace
 from wsproto.events import CloseConnection, Ping
 
 from conclave.cluster.host.trace_file import read_trace
+from conclave.cluster.kubernetes.built_in import GROUPS, WITH_STATUS
 from conclave.cluster.kubernetes.objects import (
     JSON,
     PROTOBUF,
@@ -183,6 +184,18 @@ def is_expired(response):
 
 
 # Records.
+
+
+def test_table_of_built_in_groups_has_each_stored_resource_of_the_api_server(plane):
+    groups = plane.client.get("/apis")["groups"]
+    paths = [("", "/api/v1")]
+    paths += [(it["name"], f"/apis/{v['groupVersion']}") for it in groups for v in it["versions"]]
+    served = [(name, it) for name, path in paths for it in plane.client.get(path)["resources"]]
+
+    assert {group for group, resource in served if "watch" in resource["verbs"]} <= GROUPS
+    assert {(group, it["name"]) for group, it in served if it["name"].endswith("/status")} <= {
+        (group, f"{plural}/status") for group, plurals in WITH_STATUS.items() for plural in plurals
+    }
 
 
 def test_requests_of_kubectl_are_recorded_without_secrets(app):

@@ -88,6 +88,8 @@ def update(encoding, run, spec="x", status="y", path=PODS, subresource=""):
     [
         ({}, True, False),
         ({"subresource": "/status"}, False, True),
+        ({"path": "/apis/storagemigration.k8s.io/v1/storageversionmigrations"}, True, False),
+        ({"path": "/apis/storage.k8s.io/v1/csinodes"}, True, False),
         ({"path": CUSTOM}, True, True),
         ({"path": SECRETS}, True, True),
     ],
