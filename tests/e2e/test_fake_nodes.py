@@ -105,6 +105,23 @@ def test_same_command_again_changes_nothing(plane):
     assert [each["ms"] for each in again["services"].values()] == [0.0] * 4
 
 
+@pytest.mark.long
+def test_pod_that_needs_a_declared_feature_is_scheduled_and_restarts_as_a_whole(space):
+    if int(space.client.get("/version")["minor"]) < 36:
+        pytest.skip("RestartAllContainers needs Kubernetes 1.36")
+    rule = {"action": "RestartAllContainers", "exitCodes": {"operator": "In", "values": [7]}}
+    web = {"name": "web", "image": "none", "restartPolicy": "Never", "restartPolicyRules": [rule]}
+    setup = {"name": "setup", "image": "none"}
+
+    space.add_pod(
+        "a", {"exit-after": "1s", "exit-code": "7"}, initContainers=[setup], containers=[web]
+    )
+
+    space.until(lambda: space.container("a").get("restartCount"))
+    assert space.status("a")["initContainerStatuses"][0]["restartCount"] >= 1
+    space.client.delete(f"{space.core}/pods/a")
+
+
 def test_workloads_settle_while_the_leader_dies_and_are_deleted(space, cluster):
     client, leader = space.client, cluster.leader
     job = {"template": template(restartPolicy="Never"), "completions": 3, "parallelism": 3}

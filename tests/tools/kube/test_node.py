@@ -31,6 +31,15 @@ def test_status_without_a_heartbeat_is_sent_again():
     assert must_report(node, NOW)
 
 
+def test_node_of_an_older_release_declares_its_features_with_its_next_status():
+    node = node_object("fake-1", "v1.34.3", NOW)
+
+    assert (
+        "RestartAllContainersOnContainerExits"
+        in node_status("fake-1", node, NOW)["declaredFeatures"]
+    )
+
+
 def test_addresses_of_pods_differ():
     addresses = Addresses()
     addresses.keep("default/old", "198.18.0.1")

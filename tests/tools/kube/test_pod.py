@@ -309,6 +309,39 @@ def test_exit_code_and_restart_policy_decide_how_a_job_ends(policy, own, code, p
     assert not [each for each in pod.warnings if "exit-code" in each]
 
 
+def restarting_all(*codes):
+    rule = {"action": "RestartAllContainers", "exitCodes": {"operator": "In", "values": codes}}
+    return WEB | {"restartPolicy": "Never", "restartPolicyRules": [rule]}
+
+
+def test_rule_restarts_all_containers_in_their_order():
+    containers = {"initContainers": [SETUP, SIDECAR], "containers": [restarting_all(7)]}
+    pod = Pod(restartPolicy="Always", **containers).run(2)
+    pod.history.clear()
+
+    pod.patch(exited_status(pod.object, pod.now, 7))
+    pod.run(1)
+
+    waits = "RestartingAllContainers"
+    assert [words for _, words in pod.history] == [
+        f"Running {waits} {waits} {waits}",
+        f"Running running {waits} {waits}",
+        "Running 0 running running",
+    ]
+    statuses = [*pod.status["initContainerStatuses"], pod.container]
+    assert [each["restartCount"] for each in statuses] == [1, 1, 1]
+    assert [each["lastState"]["terminated"]["exitCode"] for each in statuses] == [0, 137, 7]
+
+
+@pytest.mark.parametrize(("code", "phase", "restarts"), [("7", "Running", 2), ("8", "Failed", 0)])
+def test_restart_of_all_containers_needs_its_exit_code_and_backs_off(code, phase, restarts):
+    annotations = {"exit-after": "0s", "exit-code": code}
+    pod = Pod(annotations, initContainers=[SIDECAR], containers=[restarting_all(7)]).run(20)
+
+    assert pod.status["phase"] == phase
+    assert pod.status["initContainerStatuses"][0]["restartCount"] == restarts
+
+
 def test_failure_by_command_restarts_only_the_app():
     pod = Pod(initContainers=[SIDECAR]).run(5)
 

@@ -24,6 +24,7 @@ MISCONFIGURED: Final = "CreateContainerConfigError"
 MISNAMED: Final = "InvalidImageName"
 MISREAD: Final = "BadAnnotation"
 CRASHING: Final = "CrashLoopBackOff"
+RESTARTING_ALL: Final = "RestartingAllContainers"
 TERMINATED: Final = 143
 """The exit code after SIGTERM."""
 KILLED: Final = 137
@@ -113,15 +114,20 @@ class Container:
     def is_finished(self) -> bool:
         """Whether it has ended, and is not restarted."""
         code = self.exit_code
-        if code is None:
+        if code is None or self.restarts_all:
             return False
         if self.role is Role.EPHEMERAL or (self.role is Role.INIT and code == 0):
             return True
-        for rule in self.spec.get("restartPolicyRules") or ():
-            codes = rule.get("exitCodes")
-            if codes and (code in (codes.get("values") or ())) == (codes["operator"] == "In"):
-                return False
+        if self._rule_for(code):
+            return False
         return self.policy == "Never" or (self.policy == "OnFailure" and code == 0)
+
+    @property
+    def restarts_all(self) -> bool:
+        """Whether it has ended with a code at which its rules restart the whole pod."""
+        ended = self.last_exit if self.reason == CRASHING else self.terminated
+        rule = {} if ended is None else self._rule_for(ended.get("exitCode", 0))
+        return rule.get("action") == "RestartAllContainers"
 
     @property
     def holds_up_start(self) -> bool:
@@ -171,9 +177,25 @@ class Container:
         }
         return self._enter({"terminated": ended}, ready=self.role is Role.INIT and code == 0)
 
+    def reset(self, now: datetime) -> Container:
+        """Return a copy that waits for its turn in a restart of the whole pod."""
+        if self.role is Role.EPHEMERAL or not self.has_run:
+            return self
+        ended = self if self.running is None else self.exit(now, KILLED, RESTARTING_ALL)
+        return ended.wait(RESTARTING_ALL)
+
     def give_up(self) -> Container:
         """Return a copy that is terminated as at its last exit, because no restart will come."""
         return self._enter({"terminated": self.last_exit})
+
+    def _rule_for(self, code: int) -> Document:
+        """The first restart rule that matches an exit code; empty = none does."""
+        rule: Document
+        for rule in self.spec.get("restartPolicyRules") or ():
+            codes = rule.get("exitCodes")
+            if codes and (code in (codes.get("values") or ())) == (codes["operator"] == "In"):
+                return rule
+        return {}
 
     def _enter(self, state: Document, **changes: Any) -> Container:
         new = {"name": self.name, "image": self.spec["image"], "imageID": "", "restartCount": 0}

@@ -33,6 +33,9 @@ HEALTHY: Final = (
     ("PIDPressure", "False", "KubeletHasSufficientPID"),
     ("Ready", "True", "KubeletReady"),
 )
+FEATURES: Final = ("RestartAllContainersOnContainerExits",)
+"""The scheduler gives a pod that needs a feature only to a node that declares it. An API server
+before 1.36 drops the field."""
 UNREACHABLE: Final = "node.kubernetes.io/unreachable"
 DECIDED: Final = frozenset({"True", "False"})
 """Statuses of a condition that a node or a user has set. Kubernetes itself sets `Unknown`."""
@@ -99,7 +102,8 @@ def node_status(name: str, node: Document | None, now: datetime) -> dict[str, An
         node: with its present status; None = it is new.
     """
     addresses = [{"type": "InternalIP", "address": node_address(name)}]
-    return {"conditions": list(_conditions(node, now)), "addresses": addresses}
+    conditions = list(_conditions(node, now))
+    return {"conditions": conditions, "addresses": addresses, "declaredFeatures": list(FEATURES)}
 
 
 def lost_status(now: datetime) -> Document:

@@ -32,6 +32,7 @@ from conclave.tools.kube.fake_nodes.container import (
     MISCONFIGURED,
     MISNAMED,
     MISREAD,
+    RESTARTING_ALL,
     STATUS_FIELDS,
     Container,
     Program,
@@ -51,7 +52,7 @@ from conclave.tools.kube.fake_nodes.pod_status import (
 )
 from conclave.tools.kube.fake_nodes.references import Found, Reference, first_missing
 
-STARTABLE: Final = frozenset({CREATING, INITIALIZING, MISCONFIGURED, MISREAD})
+STARTABLE: Final = frozenset({CREATING, INITIALIZING, MISCONFIGURED, MISREAD, RESTARTING_ALL})
 """Waiting reasons from which a container may start. With another one, such as ImagePullBackOff, a
 user has set the status by hand."""
 PROBES: Final = ("startupProbe", "readinessProbe")
@@ -262,13 +263,17 @@ class Steps:
 
     def advance(self, containers: Sequence[Container], *, may_start: bool) -> Iterator[Container]:
         """Yield each container after at most one step, so that a watch sees every state."""
+        # Unlike a kubelet, this backs off. A fake container may exit at once, again and again.
+        if any(each.restarts_all and self._restart(each).reason != CRASHING for each in containers):
+            yield from (each.reset(self.clock.now) for each in containers)
+            return
         blocked = INITIALIZING if self.pod["spec"].get("initContainers") else CREATING
         for each in containers:
             if each.running is not None:
                 after = self._run(each)
             elif each.terminated is not None or each.reason == CRASHING:
                 after = self._restart(each)
-            elif not self._is_startable(each):
+            elif not self._is_startable(each) or (each.reason == RESTARTING_ALL and not may_start):
                 after = each
             else:
                 after = self._start(each) if may_start or each.has_run else each.wait(blocked)
