@@ -44,10 +44,11 @@ TEST_GROUPS := clusters drills searches pages kubernetes kubernetes-searches con
 # Each release of etcd that is built has a Go module in tests/etcd. The slow tests use the newest.
 ETCDS := $(patsubst tests/%/go.mod,.cache/%/etcd,$(sort $(wildcard tests/etcd/*/go.mod)))
 SLOW_ETCD := $(or $(ETCD),$(lastword $(ETCDS)))
-# The quiet tests run last. Exit code 5 means that a group has none.
+# The arguments are groups, and a mark. The quiet tests run last. Exit code 5 means there are none.
 SLOW_TESTS = export CONCLAVE_ETCD=$(abspath $(SLOW_ETCD)); \
-	$(PYTEST) -n $(JOBS) $(SPREAD) $(1:%=--group=%) -m "not quiet"; parallel=$$?; \
-	$(PYTEST) -n 2 --dist worksteal $(1:%=--group=%) -m quiet || [ $$? = 5 ] && exit $$parallel
+	$(PYTEST) -n $(JOBS) $(SPREAD) $(1:%=--group=%) -m "not quiet$(2:%= and %)"; \
+	parallel=$$?; $(PYTEST) -n 2 --dist worksteal $(1:%=--group=%) -m "quiet$(2:%= and %)" \
+	|| [ $$? = 5 ] && exit $$parallel
 
 ## format: Format the code, and fix lint errors where possible
 format: .venv/installed
@@ -86,7 +87,7 @@ install-check: .venv/installed
 	$(MODULE) tests.install
 
 ##@ Run one group of slow tests
-.PHONY: $(TEST_GROUPS:%=test-%) test-connect test-languages
+.PHONY: $(TEST_GROUPS:%=test-%) test-connect test-current test-languages
 
 ## test-clusters: Members, the supervisor, the proxy, the commands and the Python API
 ## test-drills: Drills, also against an external etcd
@@ -107,6 +108,12 @@ test-connect: compile $(or $(ETCD),$(ETCDS))
 	failed=0; for etcd in $(abspath $(or $(ETCD),$(ETCDS))); do echo "== $$etcd"; \
 		CONCLAVE_ETCD=$$etcd $(PYTEST) -n 2 tests/e2e/test_connect*.py || failed=$$?; \
 	done; exit $$failed
+
+## test-current: All tests with Kubernetes, on its newest release (not in CI) [JOBS]
+test-current: compile etcd .cache/kubernetes/kube-apiserver
+	$(MAKE) -C tests/kubernetes storage-tests
+	export KUBE_BIN=$(abspath .cache/kubernetes); export PATH=$$KUBE_BIN:$$PATH; \
+	$(call SLOW_TESTS,,needs_kubernetes)
 
 ## test-languages: Searches of programs in Go, Java and Rust (not in CI)
 test-languages: compile
@@ -289,11 +296,22 @@ base-image:
 ## etcd: Build the newest etcd, etcdctl and etcdutl into .cache/etcd (needs Go)
 etcd: $(SLOW_ETCD)
 
-# Go names a program after its module. Debug information would only lengthen the build.
+# Debug information would only lengthen the build.
+GO_BUILD = CGO_ENABLED=0 go build -C $(<D) -buildvcs=false -gcflags=all=-dwarf=false \
+	-o $(abspath $(@D))/
+
+# Go names a program after its module.
 .cache/etcd/%/etcd: tests/etcd/%/go.mod tests/etcd/%/go.sum
-	CGO_ENABLED=0 go build -C $(<D) -buildvcs=false -gcflags=all=-dwarf=false -ldflags=-w \
-		-o $(abspath $(@D))/ tool
+	$(GO_BUILD) -ldflags=-w tool
 	mv $(@D)/server $@
+
+# Kubernetes gets its release from the linker. Go keeps the time of a program that is unchanged.
+.cache/kubernetes/kube-apiserver: tests/kubernetes/go.mod tests/kubernetes/go.sum
+	release=$$(go list -C $(<D) -m -f '{{.Version}}' k8s.io/kubernetes) && \
+	minor=$$(echo $$release | cut -d . -f 2) && set="-X k8s.io/component-base/version" && \
+	$(GO_BUILD) -ldflags="-w $$set.gitVersion=$$release $$set.gitMajor=1 \
+		$$set.gitMinor=$$minor" tool
+	touch $@
 
 # Where the environment forbids Python to save bytecode, each start would compile again.
 ## compile: Compile the package to bytecode

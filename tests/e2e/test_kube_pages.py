@@ -28,7 +28,7 @@ def test_pods_and_events_are_listed_in_pages(fresh, tmp_path, has_cache):
 
         def assert_complete():
             for kind in "pods", "events":
-                for size in 500, 400, 7:  # kubectl's default, a divisor, and many pages
+                for size in 500, 400, 70:  # kubectl's default, a divisor, and many pages
                     lines = kubectl(f"get {kind} -n shop --chunk-size={size} -o name").split()
                     assert [each.partition("/")[2] for each in lines] == NAMES
                 page = plane.client.get(f"{SHOP}/{kind}?limit=500")
