@@ -13,6 +13,7 @@ import psutil
 import pytest
 
 from conclave.node.proto import rpc
+from conclave.tools.etcd.bootstrap import PEERS_FROM
 from conclave.transport.mesh.mesh import MEMBER_LIST_QUERY
 from conclave.transport.mesh.zeromq import ask
 from tests.support.certificates import ServerCertificates
@@ -166,10 +167,12 @@ def test_cluster_moves_to_tls_one_member_at_a_time(
         assert_replicates(trio.seats, seat.name)
 
 
-def test_members_of_the_previous_release_are_upgraded_one_at_a_time(
-    fixture: Fixture, tmp_path: Path
+@pytest.mark.first_in_ci
+@pytest.mark.parametrize("release", [PREVIOUS, PEERS_FROM])
+def test_members_of_an_earlier_release_are_upgraded_one_at_a_time(
+    fixture: Fixture, tmp_path: Path, release: str
 ) -> None:
-    with closing(fixture_of(PREVIOUS, tmp_path)) as former:
+    with closing(fixture_of(release, tmp_path)) as former:
         trio = Trio(former)
 
         for at, seat in enumerate(trio.seats):

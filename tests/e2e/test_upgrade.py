@@ -88,11 +88,12 @@ def test_scripts_work_on_a_running_cluster_of_the_previous_release(
     assert home.done("kv", "get", "key", "--print-value-only") == "kept\n"
 
 
-def test_backups_of_the_previous_release_stay_listed_and_restorable(
-    home: ConclaveHome, tmp_path: Path
+@pytest.mark.parametrize("release", ["0.10.0", "0.11.0"])
+def test_backups_of_each_release_stay_listed_and_restorable(
+    home: ConclaveHome, tmp_path: Path, release: str
 ) -> None:
     schedule = "--backup-every", "1s", "--backup-to", str(tmp_path / "backups")
-    old = start(home, package_of(PREVIOUS, tmp_path), "1", *schedule)
+    old = start(home, package_of(release, tmp_path), "1", *schedule)
     for value in ("first", "second"):
         home.done("kv", "put", "key", value)
     until(lambda: (home.client().status()["backups"]["newest"] or {}).get("revision") == 3)

@@ -25,6 +25,7 @@ RELEASES = {
     "0.8.0": "84c4c3d6",
     "0.9.0": "e3163990",
     "0.10.0": "f0551039",
+    "0.11.0": "45885ad7",
 }
 """A commit with the code of each release."""
 PREVIOUS = [*RELEASES][-1]
