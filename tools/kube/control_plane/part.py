@@ -5,6 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Final
 
+from conclave.cluster.kubernetes import service_names
+
 
 @dataclass(frozen=True, slots=True)
 class Part:
@@ -18,9 +20,9 @@ class Part:
     """Its name at the API server."""
 
 
-APISERVER: Final = Part("apiserver", "kube-apiserver", "/readyz", "")
+APISERVER: Final = Part(service_names.APISERVER, "kube-apiserver", "/readyz", "")
 CONTROLLER_MANAGER: Final = Part(
-    "controller-manager",
+    service_names.CONTROLLER_MANAGER,
     "kube-controller-manager",
     "/healthz",
     "system:kube-controller-manager",

@@ -16,6 +16,8 @@ parent              the Namespace or the CustomResourceDefinition whose deletion
 deletion            the last revision before that deletion began
 selection           the keys to compare: `of_namespace` or `of_kinds`
 selected            the review of those objects together
+planned             the facts that it keeps about each
+orphans             those that the garbage collector would delete at once
 volumes             the PersistentVolumes of their claims
 order               the order of their writes
 """

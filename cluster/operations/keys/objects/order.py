@@ -20,10 +20,13 @@ k8s.io/apiserver pkg/admission/plugin/namespace/lifecycle.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from typing import Final
 
-from conclave.cluster.kubernetes.layout import CLAIMS, SERVICES
+from conclave.cluster.kubernetes.layout import CLAIMS, NAMESPACES, SERVICES, VOLUMES, Layout
+from conclave.cluster.operations.keys.objects.planned import Planned
+from conclave.cluster.operations.keys.objects.services import NODE_PORTS
+from conclave.cluster.operations.keys.writer import ENVELOPE_BYTES, Limits
 
 UNDEFINED: Final = -1_000
 DEFINITION: Final = -1
@@ -42,20 +45,54 @@ USUAL_LEVELS: Final = {
 PAUSE_S: Final = 0.5
 PAUSE_PER_OBJECT_S: Final = 0.001
 PAUSE_S_MAX: Final = 15.0
+OwnerKeys = Mapping[bytes, Sequence[bytes]]
 
 
-def base_level(directory: str, *, is_encrypted: bool, is_owner: bool) -> int:
-    """The level of an object, unless its owners need a later one."""
-    if not is_encrypted:
-        return FIRST if directory in NEEDED_FIRST else WITHOUT_OWNER
-    if "." in directory:
-        return WITHOUT_OWNER
-    return USUAL_LEVELS.get(directory, LAST_OBJECTS // 2 if is_owner else LAST_OBJECTS)
-
-
-def levels_of(
-    bases: Mapping[bytes, int], owners: Mapping[bytes, Sequence[bytes]]
+def levels_for(
+    objects: Mapping[bytes, Planned], owners: OwnerKeys, missing: Collection[bytes], layout: Layout
 ) -> dict[bytes, int]:
+    """The level of each write. `missing` has the keys of the parents that do not exist."""
+    owning = {key for keys in owners.values() for key in keys}
+
+    def base(key: bytes, each: Planned) -> int:
+        if each.outcome == "deleted":
+            return DELETIONS
+        if key in missing:
+            return NAMESPACE if each.directory == NAMESPACES else DEFINITION
+        if "." in each.directory:
+            return UNDEFINED if layout.definition_key(each.directory) in missing else WITHOUT_OWNER
+        if each.directory in (NAMESPACES, NODE_PORTS[0]):
+            return FIRST
+        if each.uid:
+            return FIRST if each.directory in NEEDED_FIRST else WITHOUT_OWNER
+        return USUAL_LEVELS.get(
+            each.directory, LAST_OBJECTS // 2 if key in owning else LAST_OBJECTS
+        )
+
+    return levels_of({key: base(key, each) for key, each in objects.items()}, owners)
+
+
+def merged(
+    levels: dict[bytes, int], objects: Mapping[bytes, Planned], owners: OwnerKeys, limits: Limits
+) -> dict[bytes, int]:
+    """Make one level of the first ones, if they fit into a transaction."""
+    # An owner that has owners itself must be seen before what it owns.
+    late = (
+        levels[key]
+        for key, above in owners.items()
+        if key in levels
+        and objects[key].directory != VOLUMES
+        and any(each in objects and objects[each].owners for each in above)
+    )
+    first_late = min(late, default=DELETIONS + 1)
+    early = [key for key, level in levels.items() if FIRST <= level < first_late]
+    size = ENVELOPE_BYTES + sum(objects[key].size for key in early)
+    if len(early) <= limits.operations and size <= limits.request_bytes:
+        return levels | dict.fromkeys(early, FIRST)
+    return levels
+
+
+def levels_of(bases: Mapping[bytes, int], owners: OwnerKeys) -> dict[bytes, int]:
     """The level of each key in `bases`. Objects that own each other get an arbitrary order."""
     levels: dict[bytes, int] = {}
     for start in bases:

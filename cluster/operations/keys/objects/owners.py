@@ -37,10 +37,6 @@ class Owners:
         directory = self._directory(layout, owner.group, owner.kind)
         return layout.key(directory, *filter(None, (namespace, owner.name))) if directory else None
 
-    def is_missing(self, owner: Owner, layout: Layout, namespace: str) -> bool:
-        """Whether the garbage collector finds no such object."""
-        return self.created_at(owner, layout, namespace) is None
-
     def _created_at(self, owner: Owner, layout: Layout, namespace: str) -> int | None:
         """The revision that has created its key; None = it is missing, 0 = its kind is unknown."""
         for each in dict.fromkeys((namespace, "")):

@@ -6,6 +6,7 @@ The checks read the newest state, also if the plan is older. A user may take min
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from datetime import UTC, datetime
 from functools import lru_cache
 from typing import Final
@@ -73,9 +74,13 @@ class Review:
             )
 
     def refuse(self, key: bytes, reason: str, hint: str) -> None:
-        """The first reason for a key counts."""
-        reason = reason.encode(errors="backslashreplace").decode()  # it may quote any bytes
-        self.omissions.setdefault(key, Omission("refused", reason, hint))
+        self._omit([(key, Omission("refused", reason, hint))])
+
+    def _omit(self, found: Iterable[tuple[bytes, Omission]]) -> None:
+        """The first reason for a key counts. It may quote any bytes."""
+        for key, omission in found:
+            reason = omission.reason.encode(errors="backslashreplace").decode()
+            self.omissions.setdefault(key, omission._replace(reason=reason))
 
     def _check(self, write: Write, wanted: Stored | None, present: Stored | None) -> None:
         """`wanted`: None = it is encrypted."""
@@ -136,8 +141,7 @@ class Review:
 
     def _check_definitions(self) -> None:
         with if_permitted("the CustomResourceDefinitions", self.warnings):
-            for key, (_, reason, hint) in self._definitions.refusals(self.omissions):
-                self.refuse(key, reason, hint)
+            self._omit(self._definitions.refusals(self.omissions))
         if self._definitions.has_unchecked:
             self.warnings.append(
                 "CustomResourceDefinitions are encrypted, so the versions of their objects were "

@@ -10,8 +10,6 @@ from functools import cache
 from sys import intern
 from typing import Final
 
-import msgspec
-
 from conclave.cluster.kubernetes.document import document_of, field_at
 from conclave.cluster.kubernetes.kinds import kind_at
 from conclave.cluster.kubernetes.layout import (
@@ -22,22 +20,23 @@ from conclave.cluster.kubernetes.layout import (
     Layout,
     Place,
 )
-from conclave.cluster.kubernetes.stored import Owner, Stored, is_encrypted, read_stored
+from conclave.cluster.kubernetes.stored import Stored, is_encrypted, read_stored
 from conclave.cluster.model.errors import Conflict
 from conclave.cluster.model.restored_keys import KeyOutcome, KindCount
 from conclave.cluster.operations.keys.objects import order, volumes
-from conclave.cluster.operations.keys.objects.collector import RESTART
 from conclave.cluster.operations.keys.objects.fields import is_reconciled
 from conclave.cluster.operations.keys.objects.of_kinds import KindSelection
 from conclave.cluster.operations.keys.objects.of_namespace import NamespaceSelection
+from conclave.cluster.operations.keys.objects.orphans import Orphans
 from conclave.cluster.operations.keys.objects.owners import account_of
+from conclave.cluster.operations.keys.objects.planned import Planned
 from conclave.cluster.operations.keys.objects.review import Review
 from conclave.cluster.operations.keys.objects.selection import STAYS, Selection, of_survivor
 from conclave.cluster.operations.keys.objects.services import NODE_PORTS, with_ports
 from conclave.cluster.operations.keys.plan import Omission, Write
 from conclave.cluster.operations.keys.request import Request
 from conclave.cluster.operations.keys.sources import History, Source
-from conclave.cluster.operations.keys.writer import ENVELOPE_BYTES, Limits
+from conclave.cluster.operations.keys.writer import Limits
 from conclave.node.proto import kv_pb2
 from conclave.wording import counted, listed
 
@@ -46,26 +45,12 @@ EXPIRED: Final = Omission("skipped", "the Lease has expired")
 ENDING_POD: Final = Omission("skipped", "the Pod was being deleted")
 OWNED_POD: Final = Omission("skipped", "in an existing namespace, controllers create their Pods")
 CREATED_AGAIN: Final = Omission("skipped", "it was created again, and stays")
-WITHOUT_OWNER: Final = Omission("skipped", "its owner is not restored")
 ALLOCATION: Final = "RangeAllocation"
 AUTOMATIC: Final = {("serviceaccounts", "default"), ("configmaps", "kube-root-ca.crt")}
 AUTOMATIC_DIRECTORIES: Final = frozenset({NAMESPACES, "leases", "pods", "services/endpoints"})
 """Whose objects Kubernetes or a program creates again under the same name, without a loss."""
 TRANSIENT: Final = AUTOMATIC_DIRECTORIES | {"endpointslices", "jobs", "replicasets"}
 """Kubernetes deletes these by itself. If they are encrypted, their owners are unknown."""
-
-
-class _Object(msgspec.Struct, gc=False):
-    """The facts about one write. A namespace may have 100,000."""
-
-    directory: str
-    namespace: str
-    kind: str
-    outcome: KeyOutcome
-    size: int
-    uid: str = ""
-    """"" = it is encrypted, or is deleted."""
-    owners: tuple[Owner, ...] = ()
 
 
 def selection_for(history: History, request: Request) -> Selection:
@@ -85,7 +70,7 @@ class SelectionReview(Review):
         self.selection.check_present()
         self.has_namespace = not (request.namespace and self.selection.missing)
         """False = the namespace does not exist before the restore."""
-        self._objects: dict[bytes, _Object] = {}
+        self._objects: dict[bytes, Planned] = {}
         self._owner_keys: dict[bytes, list[bytes]] = {}
         """For each object, its owners among `_objects`."""
         self._shared = cache(lambda owners: owners)
@@ -130,9 +115,9 @@ class SelectionReview(Review):
                 f"{self._request.for_key(key)}  # writes it without a check",
             )
 
-    def _record(self, write: Write, place: Place, kind: str) -> _Object:
+    def _record(self, write: Write, place: Place, kind: str) -> Planned:
         directory, namespace, kind = map(intern, (place.directory, place.namespace, kind))
-        self._objects[write.key] = _Object(directory, namespace, kind, write.outcome, write.size)
+        self._objects[write.key] = Planned(directory, namespace, kind, write.outcome, write.size)
         return self._objects[write.key]
 
     def _check_object(
@@ -198,7 +183,7 @@ class SelectionReview(Review):
             if self._has_collector:
                 self.notes.append("If one has several owners, restart kube-controller-manager.")
 
-    def _kept(self) -> Iterator[tuple[bytes, _Object]]:
+    def _kept(self) -> Iterator[tuple[bytes, Planned]]:
         return (item for item in self._objects.items() if item[0] not in self.omissions)
 
     def _is_kept(self, key: bytes) -> bool:
@@ -239,57 +224,15 @@ class SelectionReview(Review):
                 self.warnings.append(f"{parent} was created again, and keeps its new UID")
 
     def _leave_out_orphans(self) -> None:
-        """The garbage collector deletes an object if it takes all its owners for missing."""
-        by_uid = {each.uid: key for key, each in self._objects.items() if each.uid}
-
-        @cache
-        def planned(owner: Owner, namespace: str) -> bytes | None:
-            if owner.uid in by_uid:
-                return by_uid[owner.uid]
-            key = self._owners.key_of(owner, self._layout, namespace)
-            found = self._objects.get(key or b"")
-            return key if found and not found.uid and found.outcome != "deleted" else None
-
-        def is_missing(owner: Owner, namespace: str) -> bool:
-            if (key := planned(owner, namespace)) and key not in self.omissions:
-                return False
-            is_gone = key is not None and self._objects[key].outcome == "created"
-            return is_gone or self._owners.is_missing(owner, self._layout, namespace)
-
-        owned = {key: each for key, each in self._kept() if each.owners}
-        for key, each in owned.items():
-            self._owner_keys[key] = [k for e in each.owners if (k := planned(e, each.namespace))]
-        # The garbage collector examines an owner whose dependent it sees first. Nothing can prevent
-        # that for a kind that it does not watch yet, or in a namespace where controllers act at
-        # once.
-        has_new_kinds = self.has_namespace and self.selection.missing
-        examined = {k for keys in self._owner_keys.values() for k in keys} if has_new_kinds else ()
-        levels = order.levels_of(dict.fromkeys(owned, 0), self._owner_keys)
-        for key in sorted(owned, key=levels.__getitem__):
-            missing = [is_missing(owner, owned[key].namespace) for owner in owned[key].owners]
-            if all(missing):
-                self._leave_out_orphan(key)
-            elif self._has_collector and (any(missing) or key in examined):
-                self._hold_back(key)
-
-    def _leave_out_orphan(self, key: bytes) -> None:
-        found = self._objects[key]
-        if self._owner_keys[key] or found.directory == "pods":
-            self.omissions[key] = WITHOUT_OWNER
-            return
-        self.refuse(
-            key,
-            f"its owner {found.owners[0].kind} {found.owners[0].name} does not exist, so the "
-            "garbage collector would delete it",
-            "restore its owner first",
+        orphans = Orphans(self._objects, self.omissions, self._owners, self._layout)
+        self._owner_keys = orphans.owner_keys
+        has_new_kinds = (
+            not self._request.namespace
+            and bool(self.selection.parents)
+            and not orphans.continues_a_restore(self._source.revision)
         )
-
-    def _hold_back(self, key: bytes) -> None:
-        """For an object that the garbage collector examines at once. See `collector`."""
-        owners = (self._objects[each] for each in self._owner_keys[key] if self._is_kept(each))
-        if any(each.outcome == "created" for each in owners):
-            reason = "the garbage collector may remember its owner as deleted, and would delete it"
-            self.refuse(key, reason, RESTART)
+        found = orphans.omissions(has_collector=self._has_collector, has_new_kinds=has_new_kinds)
+        self._omit(found)
 
     def _refuse_void_tokens(self) -> None:
         """Source: kubernetes pkg/controller/serviceaccount/tokens_controller.go (syncSecret)."""
@@ -326,10 +269,8 @@ class SelectionReview(Review):
     def _add_volumes(self) -> None:
         emptied = 0
         for key, (bound, value) in self.selection.volumes.items():
-            claim, stored = (
-                self._layout.key(CLAIMS, bound.namespace, bound.name),
-                read_stored(value),
-            )
+            claim = self._layout.key(CLAIMS, bound.namespace, bound.name)
+            stored = read_stored(value)
             if not stored or self._uid_after(claim) != bound.uid or self._history.get(key):
                 continue
             self._add(Write(key, value, 0, 0), stored.kind, stored.uid)
@@ -370,38 +311,10 @@ class SelectionReview(Review):
 
     def levels(self, limits: Limits) -> dict[bytes, int]:
         """The level of each write. See `order`."""
-        owners = {key for keys in self._owner_keys.values() for key in keys}
         missing = {each.key for each in self.selection.missing}
-
-        def base(key: bytes, each: _Object) -> int:
-            if each.outcome == "deleted":
-                return order.DELETIONS
-            if key in missing:
-                return order.NAMESPACE if each.directory == NAMESPACES else order.DEFINITION
-            if missing and self._layout.definition_key(each.directory) in missing:
-                return order.UNDEFINED
-            if each.directory in (NAMESPACES, NODE_PORTS[0]):
-                return order.FIRST
-            return order.base_level(
-                each.directory, is_encrypted=not each.uid, is_owner=key in owners
-            )
-
-        levels = order.levels_of({k: base(k, each) for k, each in self._kept()}, self._owner_keys)
+        levels = order.levels_for(dict(self._kept()), self._owner_keys, missing, self._layout)
         if self.has_namespace:
-            # An owner that has owners itself must be seen before what it owns.
-            middle = {key for key in owners if self._objects.get(key) and self._objects[key].owners}
-            late = (
-                levels[k]
-                for k, above in self._owner_keys.items()
-                if k in levels
-                and self._objects[k].directory != VOLUMES
-                and not middle.isdisjoint(above)
-            )
-            first_late = min(late, default=order.DELETIONS + 1)
-            early = [key for key, level in levels.items() if order.FIRST <= level < first_late]
-            size = ENVELOPE_BYTES + sum(self._objects[key].size for key in early)
-            if len(early) <= limits.operations and size <= limits.request_bytes:
-                levels |= dict.fromkeys(early, order.FIRST)
+            return order.merged(levels, self._objects, self._owner_keys, limits)
         return levels
 
     def pause_s(self, level: int, objects: int) -> float:

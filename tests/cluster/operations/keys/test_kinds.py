@@ -109,15 +109,19 @@ def test_encrypted_object_that_went_with_the_definition_is_named(store):
     assert store.values().keys() >= {SECOND[0], OWNED[0][0]}
 
 
-def test_owner_with_an_owner_waits_for_a_restart_of_the_garbage_collector(store):
+@pytest.mark.parametrize("is_installed_again", [False, True])
+def test_owner_with_an_owner_waits_for_one_restart_of_the_collector(store, is_installed_again):
     part = custom("shop", "part", ownerReferences=[reference("Widget", "first")])
-    secret = built_in("Secret", "shop", "of-part", owner=("Widget", "part"))
-    revision = lose(store, FIRST, part, secret)
+    piece = custom("shop", "piece", ownerReferences=[reference("Widget", "part")])
+    secret = built_in("Secret", "shop", "of-piece", owner=("Widget", "piece"))
+    revision = lose(store, FIRST, part, piece, secret)
+    if is_installed_again:
+        store.write(definition(uid="new"))
 
     assert "restart" in store.refusals(**kind())[part[0]]
-    assert store.values() == dict([SHOP, OTHER, DEFINITION, FIRST])
+    assert store.values().keys() == {SHOP[0], OTHER[0], WIDGETS, FIRST[0]}
 
-    assert store.restore(**kind(revision=revision))["created"] == 2
+    assert store.restore(**kind(revision=revision))["created"] == 3
 
 
 def test_definition_that_is_being_deleted_or_was_never_deleted_is_refused(store):
