@@ -14,7 +14,10 @@ from tests.support.kube_client import KubeClient
 DEPLOYMENTS = "/apis/apps/v1/namespaces/default/deployments"
 PODS = "/api/v1/namespaces/default/pods"
 LEASES = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases"
-RENEWED = (b"/registry/events/", b"/registry/masterleases/", b"/registry/leases/kube-node-lease/")
+RENEWED = tuple(
+    b"/registry/%s/" % name
+    for name in (b"events", b"masterleases", b"peerserverleases", b"leases/kube-node-lease")
+)
 first_objects = {}
 
 
