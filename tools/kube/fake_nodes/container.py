@@ -190,8 +190,8 @@ class Container:
 
     def _rule_for(self, code: int) -> Document:
         """The first restart rule that matches an exit code; empty = none does."""
-        rule: Document
-        for rule in self.spec.get("restartPolicyRules") or ():
+        rules: list[Document] = self.spec.get("restartPolicyRules") or []
+        for rule in rules:
             codes = rule.get("exitCodes")
             if codes and (code in (codes.get("values") or ())) == (codes["operator"] == "In"):
                 return rule
