@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import re
 from typing import Final, NamedTuple
 
 import msgspec
 
 from conclave.cluster.kubernetes.objects import UNREADABLE
+
+VERSION: Final = re.compile(r"v(\d{1,9})(?:(alpha|beta)(\d{1,9}))?")
 
 
 class Definition(NamedTuple):
@@ -19,6 +22,8 @@ class Definition(NamedTuple):
     versions: tuple[str, ...]
     stored_versions: tuple[str, ...]
     """The versions in which objects may be in etcd."""
+    preferred: str
+    """The version in which clients without a choice of their own read it; "" = none is served."""
 
     @property
     def is_namespaced(self) -> bool:
@@ -29,6 +34,10 @@ class _Named(msgspec.Struct):
     name: str
 
 
+class _Version(_Named):
+    served: bool = False
+
+
 class _Names(msgspec.Struct):
     kind: str
 
@@ -36,7 +45,7 @@ class _Names(msgspec.Struct):
 class _Spec(msgspec.Struct):
     names: _Names
     scope: str
-    versions: list[_Named]
+    versions: list[_Version]
 
 
 class _Status(msgspec.Struct, rename="camel"):
@@ -60,4 +69,13 @@ def read_definition(value: bytes) -> Definition | None:
         return None
     spec, stored = found.spec, found.status.stored_versions
     versions = tuple(each.name for each in spec.versions)
-    return Definition(found.metadata.name, spec.names.kind, spec.scope, versions, stored)
+    served = sorted(each.name for each in spec.versions if each.served)
+    preferred = max(served, key=_priority, default="")
+    return Definition(found.metadata.name, spec.names.kind, spec.scope, versions, stored, preferred)
+
+
+def _priority(version: str) -> tuple[int, int, int]:
+    """Source: k8s.io/apimachinery, CompareKubeAwareVersionStrings."""
+    if not (match := VERSION.fullmatch(version)):
+        return 0, 0, 0
+    return {"alpha": 1, "beta": 2, None: 3}[match[2]], int(match[1]), int(match[3] or 0)

@@ -36,6 +36,10 @@ class Owner(NamedTuple):
     def group(self) -> str:
         return self.api_version.rpartition("/")[0]
 
+    @property
+    def version(self) -> str:
+        return self.api_version.rpartition("/")[2]
+
 
 class Stored(NamedTuple):
     """One object. Times are in seconds since the epoch."""

@@ -73,7 +73,7 @@ def definition(*versions, stored=None, kind="Widget", scope="Namespaced", **meta
         "kind": "CustomResourceDefinition",
         "apiVersion": "apiextensions.k8s.io/v1beta1",
         "metadata": {"name": "widgets.example.com", "uid": "uid-widgets"} | metadata,
-        "spec": spec | {"versions": [{"name": each} for each in versions]},
+        "spec": spec | {"versions": [{"name": each, "served": True} for each in versions]},
         "status": {"storedVersions": stored or versions},
     }
     return WIDGETS, json.dumps(found).encode()

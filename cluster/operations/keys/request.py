@@ -81,6 +81,10 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
         whole = {"key": b"", "prefix": False, "revision": 0, "until": 0, "delete_extras": False}
         return self.command(namespace=name, kinds=(), etcd_prefix=prefix, **whole)
 
+    def for_objects(self, namespace: str, kinds: tuple[str, ...]) -> str:
+        """The command that restores other objects from the same source."""
+        return self.command(key=b"", namespace=namespace, kinds=kinds, until=0, delete_extras=False)
+
     def for_key(self, key: bytes, *, prefix: bool = False, delete_extras: bool = False) -> str:
         """The command that restores a key from the same source."""
         keys = {"key": key, "prefix": prefix, "delete_extras": delete_extras}

@@ -369,9 +369,9 @@ class KeyRestore:
         command = self._request.command()
         if lost:
             text = f"{lost} was restored, and is being deleted again"
+            restart = "" if self._danger else "restart kube-controller-manager, "
             return text, (
-                "restore its owner, restart kube-controller-manager, or stop the program that "
-                f"deletes it; then {command}"
+                f"restore its owner, {restart}or stop the program that deletes it; then {command}"
             )
         if report["conflicts"]:
             text = f"{counted(report['conflicts'], 'key')} changed after the plan was made"

@@ -86,7 +86,7 @@ def plan_lines(plan: RestoredKeys, all_keys: Iterable[ListedKey] | None = None) 
     if plan["transactions"] > 1:
         yield (
             f"This takes {plan['transactions']} transactions, so it is not atomic. "
-            "If it stops, a repetition completes it."
+            "If it stops, it prints the command that completes it."
         )
 
 

@@ -77,19 +77,22 @@ class Definitions:
             ):
                 yield resource.definition_key, found
         for resource, forms in self._objects.items():
-            if resource in self._written and resource.definition_key not in omitted:
-                definition = self._written[resource]
-            elif present := self._history.get(resource.definition_key):
-                definition = read_definition(present.value)
-            else:
-                continue
-            if definition is None:
-                self.has_unchecked |= any(form.version for form in forms.values())
+            if (definition := self.after(*resource, omitted)) is None:
+                if any(form.version for form in forms.values()):
+                    self.has_unchecked |= bool(self._history.get(resource.definition_key))
                 continue
             by_form = {
                 form: self._of_form(resource, definition, form) for form in {*forms.values()}
             }
             yield from ((key, found) for key, form in forms.items() if (found := by_form[form]))
+
+    def after(self, layout: Layout, directory: str, omitted: Container[bytes]) -> Definition | None:
+        """The definition of a resource after the restore; None = it is missing or encrypted."""
+        resource = _Resource(layout, directory)
+        if resource in self._written and resource.definition_key not in omitted:
+            return self._written[resource]
+        present = self._history.get(resource.definition_key)
+        return read_definition(present.value) if present else None
 
     def _of_form(self, resource: _Resource, definition: Definition, form: _Form) -> Omission | None:
         subject = f"its CustomResourceDefinition {definition.name}"

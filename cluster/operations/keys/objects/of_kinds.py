@@ -15,7 +15,9 @@ from typing import Final
 from conclave.cluster.kubernetes.definition import read_definition
 from conclave.cluster.kubernetes.kinds import is_of_kind
 from conclave.cluster.kubernetes.layout import (
+    DEFAULT_PREFIX,
     DEFINITIONS,
+    NAMESPACES,
     VOLUMES,
     Layout,
     Place,
@@ -59,16 +61,30 @@ class KindSelection(Selection):
         """The companions that are encrypted, so that their owners are unknown."""
 
     def check_present(self) -> None:
+        layout = self._layout
+        is_usual = layout == Layout.at(DEFAULT_PREFIX)
+        if not (is_usual or self._history.first_key(*prefix_range(layout.key(NAMESPACES, "")), 0)):
+            raise BadRequest(
+                f"{self._request.etcd_prefix} has no Namespaces, so kube-apiserver does not use it",
+                hint=f"check it; or {self._request.for_key(layout.prefix, prefix=True)}",
+            )
         for each in self._definitions(Source(self._history, 0)):
             objects = prefix_range(self._layout.key(directory_defined_by(name_of(each)), ""))
             self._parent_of(each).check_present(each.value, self._history.between(*objects))
 
     def wanted(self, source: Source) -> Iterator[kv_pb2.KeyValue]:
         """`present` needs the companions, so they are found before the first key is read."""
-        for each in self._definitions(source):
+        definitions = [*self._definitions(source)]
+        for each in definitions:
             self._note_definition(each, source.revision)
         if self._lost:
-            self._find_dependents(source)
+            self._unknown = self._find_dependents(source)
+            self._companions |= self._unknown
+        if definitions and self._request.until and self._request.delete_extras:
+            # An undo also deletes the dependents that its restore has created.
+            for each in definitions:
+                self._follow(each)
+            self._find_dependents(Source(self._history, self._request.until))
         return self._wanted(source)
 
     def present(self, revision: int) -> Iterator[kv_pb2.KeyValue]:
@@ -107,6 +123,10 @@ class KindSelection(Selection):
         self.parents.append(parent)
         self.missing += [] if now else [parent]
         self._companions.add(then.key)
+        self._follow(then)
+
+    def _follow(self, then: kv_pb2.KeyValue) -> None:
+        """Select the objects of a definition, and later their dependents."""
         directory = directory_defined_by(name_of(then))
         self._lost[directory] = "" if self._is_chosen(self.place(then.key)) else self._request.name
         if definition := read_definition(then.value):
@@ -117,8 +137,11 @@ class KindSelection(Selection):
 
     # Their dependents.
 
-    def _find_dependents(self, source: Source) -> None:
-        """An object may be in any resource, so this reads the whole source."""
+    def _find_dependents(self, source: Source) -> set[bytes]:
+        """Add them to the companions, and return the encrypted objects that may be further ones.
+
+        An object may be in any resource, so this reads the whole source.
+        """
         reached: list[tuple[bytes, str]] = []
         owned = defaultdict[str, list[tuple[bytes, str]]](list)
         encrypted = defaultdict[str, list[bytes]](list)
@@ -138,9 +161,8 @@ class KindSelection(Selection):
             self._companions.add(key)
             reached += owned.pop(uid, ())
         # An owner without a namespace may own objects in any.
-        for namespace in encrypted if "" in namespaces else namespaces:
-            self._unknown.update(encrypted.get(namespace, ()))
-        self._companions |= self._unknown
+        searched = encrypted if "" in namespaces else namespaces
+        return {key for namespace in searched for key in encrypted.get(namespace, ())}
 
     def _all(self, source: Source) -> Iterator[tuple[Place, kv_pb2.KeyValue]]:
         """Yield the objects of a source, except its Events."""

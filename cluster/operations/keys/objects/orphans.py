@@ -1,11 +1,14 @@
 """Finds the objects of a plan that the garbage collector would delete at once.
 
 It deletes an object if it takes all its owners for missing. That includes restored owners that it
-remembers as deleted (see `collector`), but only if it examines the object. It does so in two cases:
+remembers as deleted (see `collector`), but only if it examines the object. It does so if:
 
-- Another owner of the object is really missing.
-- It sees a dependent of the object first. No order of writes prevents that if it does not watch the
-  object's kind yet, as after the return of a definition.
+- Another owner of the object may really be missing.
+- The reference names another API version than the one in which it watches the owner.
+- It does not watch a kind yet, as after the return of a definition. It then sees dependents before
+  their owner, and examines that owner. If the owner has no namespace, it examines them too.
+
+Source: kubernetes pkg/controller/garbagecollector (addDependentToOwners).
 """
 
 from __future__ import annotations
@@ -18,6 +21,7 @@ from conclave.cluster.kubernetes.layout import Layout
 from conclave.cluster.kubernetes.stored import Owner
 from conclave.cluster.operations.keys.objects import order
 from conclave.cluster.operations.keys.objects.collector import RESTART
+from conclave.cluster.operations.keys.objects.definitions import Definitions
 from conclave.cluster.operations.keys.objects.owners import Owners
 from conclave.cluster.operations.keys.objects.planned import Planned
 from conclave.cluster.operations.keys.plan import Omission
@@ -38,8 +42,10 @@ class Orphans:
         objects: Mapping[bytes, Planned],
         omitted: Container[bytes],
         owners: Owners,
+        definitions: Definitions,
         layout: Layout,
     ) -> None:
+        self._definition = cache(lambda directory: definitions.after(layout, directory, omitted))
         self._objects, self._omitted, self._owners, self._layout = objects, omitted, owners, layout
         self._by_uid = {each.uid: key for key, each in objects.items() if each.uid}
         self._key_of = cache(self._find_key)
@@ -63,15 +69,17 @@ class Orphans:
         self, *, has_collector: bool, has_new_kinds: bool
     ) -> Iterator[tuple[bytes, Omission]]:
         """Owners come first, and `omitted` has to include each yielded key."""
-        examined = {k for keys in self.owner_keys.values() for k in keys} if has_new_kinds else ()
+        owning = {key for keys in self.owner_keys.values() for key in keys}
         levels = order.levels_of(dict.fromkeys(self.owner_keys, 0), self.owner_keys)
         for key in sorted(self.owner_keys, key=levels.__getitem__):
             found = self._objects[key]
-            missing = [self._is_missing(owner, found.namespace) for owner in found.owners]
-            if all(missing):
+            if all(self._is_missing(owner, found.namespace) for owner in found.owners):
                 yield key, self._of_orphan(key)
-            elif has_collector and (any(missing) or key in examined) and self._has_new_owner(key):
-                yield key, REMEMBERED
+            elif has_collector and (revived := self._revived_owners(key)):
+                is_unseen = key in owning or not all(each.namespace for each in revived)
+                is_doubted = any(self._is_doubtful(e, found.namespace) for e in found.owners)
+                if is_doubted or (has_new_kinds and is_unseen):
+                    yield key, REMEMBERED
 
     def _find_key(self, owner: Owner, namespace: str) -> bytes | None:
         """None = the plan does not have it."""
@@ -87,9 +95,18 @@ class Orphans:
         is_gone = key is not None and self._objects[key].outcome == "created"
         return is_gone or self._owners.created_at(owner, self._layout, namespace) is None
 
-    def _has_new_owner(self, key: bytes) -> bool:
-        written = (each for each in self.owner_keys[key] if each not in self._omitted)
-        return any(self._objects[each].outcome == "created" for each in written)
+    def _revived_owners(self, key: bytes) -> list[Planned]:
+        written = (self._objects[e] for e in self.owner_keys[key] if e not in self._omitted)
+        return [each for each in written if each.outcome == "created"]
+
+    def _is_doubtful(self, owner: Owner, namespace: str) -> bool:
+        """Whether this reference makes the garbage collector examine its object."""
+        key = self._key_of(owner, namespace)
+        if key is None or key in self._omitted:
+            return not self._owners.created_at(owner, self._layout, namespace)
+        directory = self._objects[key].directory
+        definition = self._definition(directory) if "." in directory else None
+        return definition is not None and definition.preferred != owner.version
 
     def _of_orphan(self, key: bytes) -> Omission:
         found = self._objects[key]

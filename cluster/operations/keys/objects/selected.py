@@ -166,12 +166,14 @@ class SelectionReview(Review):
     # The objects together.
 
     def _check_together(self) -> None:
+        self._refuse_other_parents(self._kept())
         self._refuse_without_parent()
         self._leave_out_orphans()
         self._check_parents()
         self._refuse_void_tokens()
         self._add_volumes()
         self._add_dependents()
+        self._refuse_other_parents((each.key, self._objects[each.key]) for each in self.additions)
         self._add_node_ports()
         self.warnings += self.selection.warnings
         hidden = {it.kind for _, it in self._kept() if not it.uid and it.outcome != "deleted"}
@@ -189,10 +191,21 @@ class SelectionReview(Review):
     def _is_kept(self, key: bytes) -> bool:
         return key in self._objects and key not in self.omissions
 
+    def _refuse_other_parents(self, objects: Iterable[tuple[bytes, Planned]]) -> None:
+        """A Namespace or a definition that the selection has only met would come back empty."""
+        own = {each.key for each in self.selection.parents}
+        for key, each in objects:
+            is_parent = each.directory in (NAMESPACES, DEFINITIONS)
+            if is_parent and each.outcome == "created" and key not in own:
+                name = self.selection.place(key).name
+                namespace, kinds = (name, ()) if each.directory == NAMESPACES else ("", (name,))
+                command = self._request.for_objects(namespace, kinds)
+                self.refuse(key, "it would return without its objects", command)
+
     def _refuse_without_parent(self) -> None:
         """An object needs its namespace and its definition."""
         missing = {
-            name: self._whole(key)
+            name: self.omissions[key].hint if key in self.omissions else self._whole(key)
             for key, (_, name) in self._missing_namespaces.items()
             if not self._is_kept(key)
         }
@@ -224,7 +237,9 @@ class SelectionReview(Review):
                 self.warnings.append(f"{parent} was created again, and keeps its new UID")
 
     def _leave_out_orphans(self) -> None:
-        orphans = Orphans(self._objects, self.omissions, self._owners, self._layout)
+        orphans = Orphans(
+            self._objects, self.omissions, self._owners, self._definitions, self._layout
+        )
         self._owner_keys = orphans.owner_keys
         has_new_kinds = (
             not self._request.namespace

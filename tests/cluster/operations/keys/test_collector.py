@@ -5,7 +5,7 @@ import pytest
 from conclave.cluster.model.errors import PartlyDone
 from conclave.cluster.operations.keys import restore
 from tests.support.restored_store import PRICES, SHOP
-from tests.support.stored_objects import built_in, encrypted, namespace
+from tests.support.stored_objects import built_in, custom, definition, encrypted, namespace
 
 A, B = built_in("ConfigMap", "shop", "a"), built_in("ConfigMap", "shop", "b")
 OWNERS = {"owner": ("ConfigMap", "a"), "second_owner": ("ConfigMap", "b")}
@@ -72,6 +72,28 @@ def test_object_of_the_cluster_that_another_owner_has_kept_gets_its_namespace_ba
 
     assert store.values()[shared[0]] == (kept if has_changes else shared)[1]
     assert ("has lost its owner Namespace shop" in refusals.get(shared[0], "")) == has_changes
+
+
+def test_object_with_a_second_owner_of_an_unknown_kind_waits_for_the_restart(store):
+    store.lose(
+        A, secret := built_in("Secret", "shop", "s", **OWNERS | {"owner": ("Widget", "w")}), B
+    )
+
+    assert "restart" in store.refusals()[secret[0]]
+
+
+@pytest.mark.parametrize(
+    ("versions", "waits"),
+    [(("v1", "v1beta2"), False), (("v1", "v2alpha1"), False), (("v1", "v2"), True)],
+)
+def test_reference_in_another_version_than_the_collectors_waits_for_the_restart(
+    store, versions, waits
+):
+    secret = built_in("Secret", "shop", "s", owner=("Widget", "first"))
+    store.write(definition(*versions))
+    store.lose(custom("shop", "first"), secret)
+
+    assert store.restore(dry_run=True)["refused"] == waits
 
 
 def test_object_that_lacks_one_of_two_owners_waits_for_the_restart(store, monkeypatch):

@@ -62,8 +62,8 @@ def test_objects_of_the_cluster_return_and_a_name_selects_one(store):
     found, widgets = definition(scope="Cluster"), [custom("", "first"), custom("", "second")]
     revision = lose(store, *widgets, *OWNED[:2], found=found)
 
-    store.restore(**kind(key="first"))
-    assert store.values() == dict([SHOP, OTHER, found, widgets[0], OWNED[0]])
+    assert [*store.refusals(**kind(key="first"))] == [OWNED[0][0]]
+    assert store.values() == dict([SHOP, OTHER, found, widgets[0]])
 
     store.restore(**kind(revision=revision))
     assert store.values() == dict([SHOP, OTHER, found, *widgets, *OWNED[:2]])
@@ -122,6 +122,59 @@ def test_owner_with_an_owner_waits_for_one_restart_of_the_collector(store, is_in
     assert store.values().keys() == {SHOP[0], OTHER[0], WIDGETS, FIRST[0]}
 
     assert store.restore(**kind(revision=revision))["created"] == 3
+
+
+def test_what_an_object_of_the_cluster_owns_waits_for_the_restart_too(store):
+    """The collector takes an owner that it has not seen for one in its dependent's namespace."""
+    lose(store, custom("", "first"), OWNED[0], found=definition(scope="Cluster"))
+
+    assert "restart" in store.refusals(**kind())[OWNED[0][0]]
+
+
+def test_owned_namespace_is_refused_with_the_command_that_restores_all_of_it(store):
+    tenant = namespace("tenant", owner=("Widget", "first"))
+    content = built_in("ConfigMap", "tenant", "data")
+    owned = built_in("Secret", "tenant", "key", owner=("Widget", "first"))
+    found, widget = definition(scope="Cluster"), custom("", "first")
+    revision = lose(store, widget, tenant, content, owned, found=found)
+
+    refusals = store.refusals(**kind())
+
+    assert f"kv restore --namespace tenant --rev {revision} " in refusals[tenant[0]]
+    assert f"kv restore --namespace tenant --rev {revision} " in refusals[owned[0]]
+    store.restore(namespace="tenant", revision=revision)
+    assert store.values() == dict([SHOP, OTHER, found, widget, tenant, content, owned])
+
+
+def test_owned_definition_is_refused_with_the_command_that_restores_its_objects(store):
+    twin = definition(ownerReferences=[reference("Widget", "first")], uid="twin")
+    twin = WIDGETS.replace(b".com", b".org"), twin[1].replace(b"s.example.com", b"s.example.org")
+    revision = lose(store, custom("", "first"), twin, found=definition(scope="Cluster"))
+
+    assert f"--kind=widgets.example.org --rev {revision} " in store.refusals(**kind())[twin[0]]
+
+
+def test_undo_deletes_the_owned_objects_that_a_second_run_has_created(store):
+    revision = lose(store, FIRST, SECOND, *OWNED[:2])
+    store.write(DEFINITION, FIRST, SECOND, OWNED[1])
+    before = store.values()
+    report = store.restore(**kind(revision=revision))
+    assert (report["created"], "--delete-extras" in report["undo"]) == (1, True)
+
+    undo = {"revision": report["revision"] - 1, "until": report["revision"], "delete_extras": True}
+    store.restore(**kind(**undo))
+
+    assert store.values() == before
+
+
+def test_prefix_of_an_aggregated_api_server_is_answered_with_the_command_for_keys(store):
+    revision = store.write(SHOP, pair := (FIRST[0].replace(b"/registry", b"/own"), FIRST[1]))
+    store.remove(pair)
+
+    with pytest.raises(BadRequest, match="no Namespaces") as mistake:
+        store.restore(**kind("Widget", revision=revision, etcd_prefix="/own"))
+
+    assert f"kv restore /own/ --prefix --rev {revision} " in mistake.value.hint
 
 
 def test_definition_that_is_being_deleted_or_was_never_deleted_is_refused(store):

@@ -59,7 +59,8 @@ def test_dry_run_prints_the_plan(kv):
         "  create  c",
         "1 key created since, kept without --delete-extras:",
         "  d",
-        "This takes 2 transactions, so it is not atomic. If it stops, a repetition completes it.",
+        "This takes 2 transactions, so it is not atomic. "
+        "If it stops, it prints the command that completes it.",
     ]
     assert contents(kv) == ["b", "2", "d", "2"]
 
