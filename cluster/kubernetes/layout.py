@@ -14,6 +14,7 @@ Source: kubernetes pkg/kubeapiserver/default_storage_factory_builder.go.
 from __future__ import annotations
 
 import re
+from functools import lru_cache
 from typing import Final, NamedTuple
 
 DEFAULT_PREFIX: Final = "/registry"
@@ -94,14 +95,7 @@ class Layout(NamedTuple):
 
     def place(self, key: bytes) -> Place | None:
         """None = no object has such a key."""
-        if not key.startswith(self.prefix):
-            return None
-        parts = key[len(self.prefix) :].split(b"/")
-        length = 2 if _has_second_segment(parts[0]) else 1
-        if len(parts) - length not in (1, 2):
-            return None
-        words = [part.decode(errors="replace") for part in parts]
-        return Place("/".join(words[:length]), "".join(words[length:-1]), words[-1])
+        return _place(self.prefix, key)
 
     def directory_prefix(self, key: bytes) -> bytes | None:
         """The beginning of all keys of the resource that has this key; None = it is not in one."""
@@ -127,6 +121,18 @@ def plural_of(kind: str) -> str:
     if re.search("[^aeiou]y$", word):
         return word[:-1] + "ies"
     return word + ("es" if word.endswith(("s", "x", "ch", "sh")) else "s")
+
+
+@lru_cache(8)  # a restore asks for the place of each key several times in a row
+def _place(prefix: bytes, key: bytes) -> Place | None:
+    if not key.startswith(prefix):
+        return None
+    parts = key[len(prefix) :].split(b"/")
+    length = 2 if _has_second_segment(parts[0]) else 1
+    if len(parts) - length not in (1, 2):
+        return None
+    words = [part.decode(errors="replace") for part in parts]
+    return Place("/".join(words[:length]), "".join(words[length:-1]), words[-1])
 
 
 def _has_second_segment(first: bytes) -> bool:

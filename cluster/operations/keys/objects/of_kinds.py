@@ -8,7 +8,7 @@ They are *companions*: each is written only if it is gone.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from functools import cache, partial
 from typing import Final
 
@@ -41,6 +41,8 @@ GENERATED_FOR: Final = {
     "replicasets": ("Deployment",),
 }
 """By directory, the owners whose controllers would be faster than the restore."""
+NEVER_WRITTEN: Final = ("events", "pods")
+"""As dependents. They are most of a cluster's objects."""
 
 
 class KindSelection(Selection):
@@ -140,13 +142,14 @@ class KindSelection(Selection):
     def _find_dependents(self, source: Source) -> set[bytes]:
         """Add them to the companions, and return the encrypted objects that may be further ones.
 
-        An object may be in any resource, so this reads the whole source.
+        An object may be in any resource, so this reads most of the source.
         """
         reached: list[tuple[bytes, str]] = []
         owned = defaultdict[str, list[tuple[bytes, str]]](list)
         encrypted = defaultdict[str, list[bytes]](list)
         namespaces = set[str]()
-        for place, each in self._all(source):
+        for each in self._scan(source, lambda directory: directory not in NEVER_WRITTEN):
+            place = self.place(each.key)
             if self._is_lost(place.directory, place.name):
                 namespaces.add(place.namespace)
             elif is_encrypted(each.value):
@@ -163,13 +166,6 @@ class KindSelection(Selection):
         # An owner without a namespace may own objects in any.
         searched = encrypted if "" in namespaces else namespaces
         return {key for namespace in searched for key in encrypted.get(namespace, ())}
-
-    def _all(self, source: Source) -> Iterator[tuple[Place, kv_pb2.KeyValue]]:
-        """Yield the objects of a source, except its Events."""
-        for layout in self._layout.all:
-            for each in source.between(*prefix_range(layout.prefix)):
-                if (place := layout.place(each.key)) and place.directory != "events":
-                    yield place, each
 
     def _is_lost(self, directory: str, name: str) -> bool:
         return self._lost.get(directory) in ("", name)
@@ -209,17 +205,22 @@ class KindSelection(Selection):
         others = {VOLUMES, *self._lost, *(self.place(key).directory for key in self._companions)}
         others |= self._defined.keys()
 
-        def is_needed(layout: Layout, key: bytes) -> bool:
+        return self._scan(source, lambda each: each in others or bool(self._kinds_in(each)))
+
+    def _scan(self, source: Source, is_needed: Callable[[str], bool]) -> Iterator[kv_pb2.KeyValue]:
+        """Yield the objects in some directories."""
+
+        def has(layout: Layout, key: bytes) -> bool:
             place = layout.place(key)
-            return bool(place and (place.directory in others or self._kinds_in(place.directory)))
+            return place is not None and is_needed(place.directory)
 
         for layout in self._layout.all:
             if isinstance(source.keys, Snapshot):
-                only = partial(is_needed, layout)
+                only = partial(has, layout)
                 yield from source.keys.between(*prefix_range(layout.prefix), source.revision, only)
                 continue
             for directory, first in directories(self._history, layout, source.revision):
-                if is_needed(layout, first):
+                if has(layout, first):
                     found = source.between(*prefix_range(directory))
                     yield from (each for each in found if layout.place(each.key))
 

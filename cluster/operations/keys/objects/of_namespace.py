@@ -43,11 +43,11 @@ class NamespaceSelection(Selection):
             self._parent.check_present(found.value, self._keys(Source(self._history, 0)))
 
     def wanted(self, source: Source) -> Iterator[kv_pb2.KeyValue]:
-        own, matches = None, 0
+        own, matches, volumes = None, 0, self._layout.key(VOLUMES, "")
         for each in self._keys(source, of_cluster=True):
             if each.key == self._parent.key:
                 own = each.value
-            elif each.key.startswith(self._layout.key(VOLUMES, "")):
+            elif each.key.startswith(volumes):
                 self._note_volume(each)
                 continue
             elif self._is_of_cluster(each.key):
@@ -64,7 +64,7 @@ class NamespaceSelection(Selection):
         return (e for e in found if not e.key.startswith(events) and self._is_chosen(e))
 
     def omission(self, write: Write, present: kv_pb2.KeyValue | None) -> Omission | None:
-        if any(each.place(write.key) for each in self._layout.all):
+        if self._layout.place(write.key) or self._layout.all[-1].place(write.key):
             return None
         directory = write.key[: write.key.rindex(b"/") + 1]
         return Omission(
