@@ -1,6 +1,7 @@
 """`kv get --at` and `--from`, and the search of a namespace's deletion in the backups."""
 
 import json
+import time
 from base64 import b64decode
 
 import pytest
@@ -66,6 +67,19 @@ def test_keys_are_read_from_the_history_the_backups_and_a_file(fresh, tmp_path, 
     assert [read[name] for name in ("kvs", "count", "more")] == [served["kvs"], 3, served["more"]]
     assert conclave(cluster, *keys, "--from", "latest").stdout == "a/2\nnew\na/3\ny\n"
     assert conclave(cluster, *keys, "--from", file, "--rev", 99).returncode == Exit.USAGE
+
+
+def test_hint_from_named_backups_names_the_same_cluster(fresh, tmp_path, monkeypatch):
+    monkeypatch.setattr("tests.support.stored_objects.CREATED_S", int(time.time()))
+    cluster = fresh(1, "--backup-every", "1h", "--backup-to", str(tmp_path / "backups"))
+    for uid in "first", "second":
+        write(cluster, namespace("shop", uid=uid), (SHOP[0], None))
+    until(lambda: cluster.client.call("snapshot.flush")["saved"], "the backup")
+    plan = ("kv", "restore", "-n", "shop", "--from", tmp_path / "backups", "--dry-run")
+    endpoints = "--endpoints", cluster.status()["endpoints"][0]
+
+    assert document(cluster, *plan)["warnings"][0].endswith(f"-c {cluster.name}")
+    assert document(cluster, *plan, *endpoints)["warnings"][0].endswith(" ".join(endpoints))
 
 
 def test_connected_cluster_gets_a_namespace_from_before_its_later_snapshots(

@@ -39,12 +39,18 @@ def wanted_by(params: RestoreKeys) -> Wanted | None:
 
 
 def named_build(
-    params: RestoreKeys, wanted: Wanted, cluster: str, data: Path | None, directory: Path
+    params: RestoreKeys,
+    wanted: Wanted,
+    cluster: str,
+    data: Path | None,
+    directory: Path,
+    connection: tuple[str, ...] = (),
 ) -> State:
-    """Build the state of `wanted_by`. Raises `ClusterError`."""
+    """Build the state of `wanted_by`. `connection` is as in a `Request`. Raises `ClusterError`."""
     found = None
     if params.seeks_deletion and not wanted.is_file:
-        found = deletion.in_backups(request_of(params), deletion.Backups(wanted, cluster, data))
+        request = request_of(params, connection or ("-c", cluster))
+        found = deletion.in_backups(request, deletion.Backups(wanted, cluster, data))
     if found is None:
         return build(wanted, cluster, data, directory)
     state = build(wanted._replace(revision=found.revision), cluster, data, directory)
@@ -70,7 +76,7 @@ def state_for(
         )
     cluster, data = (status["cluster"], Path(status["directory"])) if status else ("", directory)
     if isinstance(params, RestoreKeys) and (wanted := wanted_by(params)):
-        return named_build(params, wanted, cluster, data, directory)
+        return named_build(params, wanted, cluster, data, directory, history.connection)
     if params.snapshot or status is None or not catalogue.directory_of(cluster, data):
         return None
     wanted = Wanted(LATEST, params.at, params.revision, params.identity)

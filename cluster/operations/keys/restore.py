@@ -408,12 +408,18 @@ class KeyRestore:
         """The command that sends the rest of this plan, and keeps the changes since."""
         return self._request.command(until=self._request.until or self._planned_at)
 
+    def _completion_hint(self, report: RestoredKeys) -> str:
+        """The next run does not know which steps this one has asked for."""
+        steps = [RESTART] if self._danger else []
+        steps += ["follow the advice for each refused object"] if report["refused"] else []
+        return f"to complete it: {', then '.join([*steps, self.completion()])}"
+
     def _interrupted(self) -> Interrupted:
         report = self.report()
         unknown = f", and {report['unknown']} may have been" if report["unknown"] else ""
         return Interrupted(
             f"interrupted: {report['remaining']} of the keys were not written{unknown}",
-            hint=f"to complete it: {self.completion()}",
+            hint=self._completion_hint(report),
             data={**report},
         )
 
@@ -422,7 +428,7 @@ class KeyRestore:
         written, total = sum(report[name] for name in WRITTEN), self._plan.to_write.counts.total()
         text = f"the restore stopped after {written} of {counted(total, 'key')}: {error}"
         data: dict[str, Any] = {**report}
-        hint = f"to complete it: {self.completion()}"
+        hint = self._completion_hint(report)
         if is_out_of_space(error):
             data["cause"], hint = NOSPACE, self._free_space_hint()
         elif str(error).endswith("permission denied"):

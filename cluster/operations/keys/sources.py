@@ -72,6 +72,7 @@ class History:
 
     def __init__(self, client: EtcdClient, request: Request) -> None:
         self.client = client
+        self.connection = request.connection
         self._key, self._range_end = request.range
         self.granted_ttl = lru_cache(LEASES_MAX)(self._granted_ttl)
         """The TTL with which a lease was granted; 0 = it has expired."""

@@ -107,7 +107,7 @@ def result_lines(report: RestoredKeys, plan: RestoredKeys | None) -> Iterator[st
 
 
 def _why_nothing(plan: RestoredKeys) -> str:
-    if plan["expired"] or plan["newer"] or plan["skipped"]:
+    if plan["expired"] or plan["newer"] or (plan["skipped"] and not plan["unchanged"]):
         return f"the keys that differ from {source_text(plan)} cannot be restored"
     if count := plan["unchanged"]:
         return (

@@ -25,7 +25,7 @@ from conclave.cluster.model.errors import Conflict
 from conclave.cluster.model.restored_keys import KeyOutcome, KindCount
 from conclave.cluster.operations.keys.objects import order, volumes
 from conclave.cluster.operations.keys.objects.fields import is_reconciled
-from conclave.cluster.operations.keys.objects.of_kinds import KindSelection
+from conclave.cluster.operations.keys.objects.of_kinds import GENERATED_FOR, KindSelection
 from conclave.cluster.operations.keys.objects.of_namespace import NamespaceSelection
 from conclave.cluster.operations.keys.objects.orphans import Orphans
 from conclave.cluster.operations.keys.objects.owners import account_of
@@ -49,8 +49,8 @@ ALLOCATION: Final = "RangeAllocation"
 AUTOMATIC: Final = {("serviceaccounts", "default"), ("configmaps", "kube-root-ca.crt")}
 AUTOMATIC_DIRECTORIES: Final = frozenset({NAMESPACES, "leases", "pods", "services/endpoints"})
 """Whose objects Kubernetes or a program creates again under the same name, without a loss."""
-TRANSIENT: Final = AUTOMATIC_DIRECTORIES | {"endpointslices", "jobs", "replicasets"}
-"""Kubernetes deletes these by itself. If they are encrypted, their owners are unknown."""
+TRANSIENT: Final = AUTOMATIC_DIRECTORIES | {"jobs", *GENERATED_FOR}
+"""Kubernetes deletes and replaces these by itself."""
 
 
 def selection_for(history: History, request: Request) -> Selection:
@@ -377,11 +377,10 @@ class SelectionReview(Review):
         return sorted(keys)
 
     def is_missed(self, key: bytes) -> bool:
-        """Whether the deletion of a restored object is a loss. Controllers replace their own."""
-        found = self._objects[key]
+        """Whether the deletion of a restored object is a loss. An operator's Secret is one."""
         if self._request.key or not self._request.namespace or self.collector.is_shared(key):
             return True
-        return not (found.owners or found.directory in TRANSIENT)
+        return self._objects[key].directory not in TRANSIENT
 
 
 def _has_expired(lease: bytes) -> bool:

@@ -2,6 +2,7 @@
 
 import pytest
 
+from conclave.cluster.client.interruption import response_to
 from conclave.cluster.model.errors import PartlyDone
 from conclave.cluster.operations.keys import restore
 from tests.support.restored_store import PRICES, SHOP
@@ -94,6 +95,23 @@ def test_reference_in_another_version_than_the_collectors_waits_for_the_restart(
     store.lose(custom("shop", "first"), secret)
 
     assert store.restore(dry_run=True)["refused"] == waits
+
+
+@pytest.mark.parametrize(("others", "step"), [([B], "restart the process"), ([], "the advice")])
+def test_hint_after_an_interruption_has_the_steps_before_the_completion(
+    store, monkeypatch, others, step
+):
+    def interrupt(_):
+        if A[0] in store.values():
+            raise KeyboardInterrupt
+
+    store.lose(A, SHARED, *others)
+    monkeypatch.setattr(restore, "_wait", interrupt)
+
+    with pytest.raises(KeyboardInterrupt) as interruption:
+        store.restore()
+
+    assert step in response_to(interruption.value)["error"]["hint"]
 
 
 def test_object_that_lacks_one_of_two_owners_waits_for_the_restart(store, monkeypatch):

@@ -467,14 +467,17 @@ def test_namespace_that_is_deleted_again_at_once_is_a_failure(store, monkeypatch
     assert any("deleted 2 restored objects" in each for each in failure.value.data["warnings"])
 
 
-def test_object_that_is_deleted_again_is_a_failure_unless_its_owner_replaces_it(store, monkeypatch):
+def test_object_that_is_deleted_again_is_a_failure_unless_kubernetes_replaces_it(
+    store, monkeypatch
+):
     store.write(DEFINITION)
     hidden = encrypted(built_in("Secret", "shop", "hidden"), b"key")
-    revision = store.lose(PRICES, hidden, *FAMILY)
+    owned = built_in("Secret", "shop", "password", owner=("Widget", "first"))
+    revision = store.lose(PRICES, hidden, owned, *FAMILY)
     monkeypatch.setattr(restore, "_wait", lambda _: store.remove(FAMILY[-1]))
     assert "deleted 1 restored object" in store.restore()["warnings"][-1]
 
-    for lost in PRICES, hidden:
+    for lost in PRICES, hidden, owned:
         store.remove(lost)
         monkeypatch.setattr(restore, "_wait", lambda _, lost=lost: store.remove(lost))
         with pytest.raises(PartlyDone, match=f"{lost[0].decode()} was restored, and is being"):
