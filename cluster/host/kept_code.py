@@ -31,6 +31,7 @@ PACKAGES = (
     "_cffi_backend",
     "_multiprocess",
     "bcrypt",
+    "cbor2",
     "conclave",
     "cryptography",
     "durationpy",
