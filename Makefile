@@ -257,7 +257,7 @@ bench-explore: compile
 bench-recording: compile
 	$(MODULE) tests.bench.recording $(ETCD:%=--etcd %)
 
-## bench-namespace: Measure the plans for a namespace and a kind among 100,000 objects [ETCD]
+## bench-namespace: Measure restores of a namespace and a kind among many objects [ETCD]
 bench-namespace: compile
 	$(MODULE) tests.bench.namespace_restore $(ETCD:%=--etcd %)
 
