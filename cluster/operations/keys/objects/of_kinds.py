@@ -17,7 +17,6 @@ from conclave.cluster.kubernetes.kinds import is_of_kind
 from conclave.cluster.kubernetes.layout import (
     DEFAULT_PREFIX,
     DEFINITIONS,
-    NAMESPACES,
     VOLUMES,
     Layout,
     Place,
@@ -26,7 +25,13 @@ from conclave.cluster.kubernetes.layout import (
 )
 from conclave.cluster.kubernetes.stored import Owner, is_encrypted, read_stored
 from conclave.cluster.model.errors import BadRequest
-from conclave.cluster.operations.keys.objects.parent import Parent, defines, name_of
+from conclave.cluster.operations.keys.objects.parent import (
+    Parent,
+    defines,
+    directory_of_objects,
+    has_namespaces,
+    name_of,
+)
 from conclave.cluster.operations.keys.objects.selection import Selection, directories, of_survivor
 from conclave.cluster.operations.keys.plan import Omission, Write
 from conclave.cluster.operations.keys.request import Request
@@ -64,14 +69,13 @@ class KindSelection(Selection):
 
     def check_present(self) -> None:
         layout = self._layout
-        is_usual = layout == Layout.at(DEFAULT_PREFIX)
-        if not (is_usual or self._history.first_key(*prefix_range(layout.key(NAMESPACES, "")), 0)):
+        if layout != Layout.at(DEFAULT_PREFIX) and not has_namespaces(self._history, layout):
             raise BadRequest(
                 f"{self._request.etcd_prefix} has no Namespaces, so kube-apiserver does not use it",
                 hint=f"check it; or {self._request.for_key(layout.prefix, prefix=True)}",
             )
         for each in self._definitions(Source(self._history, 0)):
-            objects = prefix_range(self._layout.key(directory_defined_by(name_of(each)), ""))
+            objects = prefix_range(self._layout.key(directory_of_objects(each), ""))
             self._parent_of(each).check_present(each.value, self._history.between(*objects))
 
     def wanted(self, source: Source) -> Iterator[kv_pb2.KeyValue]:
@@ -112,7 +116,7 @@ class KindSelection(Selection):
         for each in source.between(*prefix_range(self._layout.key(DEFINITIONS, ""))):
             kinds = {kind for kind in self._request.kinds if defines(each, kind)}
             if kinds:
-                self._defined[directory_defined_by(name_of(each))] |= kinds
+                self._defined[directory_of_objects(each)] |= kinds
             if kinds or self._is_chosen(self.place(each.key)):
                 yield each
 
@@ -129,7 +133,7 @@ class KindSelection(Selection):
 
     def _follow(self, then: kv_pb2.KeyValue) -> None:
         """Select the objects of a definition, and later their dependents."""
-        directory = directory_defined_by(name_of(then))
+        directory = directory_of_objects(then)
         self._lost[directory] = "" if self._is_chosen(self.place(then.key)) else self._request.name
         if definition := read_definition(then.value):
             self._directory_of[directory.partition("/")[0], definition.kind] = directory

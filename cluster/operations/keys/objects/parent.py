@@ -23,6 +23,8 @@ from conclave.cluster.kubernetes.layout import (
 from conclave.cluster.kubernetes.stored import read_stored
 from conclave.cluster.model.errors import BadRequest, Conflict
 from conclave.cluster.operations.keys.request import Request, joined
+from conclave.cluster.operations.keys.sources import History
+from conclave.node.machine.interval import prefix_range
 from conclave.node.proto import kv_pb2
 from conclave.wording import listed
 
@@ -101,7 +103,7 @@ def parents_of(request: Request, histories: Iterable[Keys]) -> tuple[list[Parent
 
 def defines(definition: kv_pb2.KeyValue, kind: str) -> bool:
     """Whether a user's word for a kind names the resource of a definition."""
-    place = Place(directory_defined_by(name_of(definition)), "", "")
+    place = Place(directory_of_objects(definition), "", "")
     if is_of_kind(place, None, [kind]):
         return True
     found = read_definition(definition.value)
@@ -111,6 +113,15 @@ def defines(definition: kv_pb2.KeyValue, kind: str) -> bool:
 
 def name_of(definition: kv_pb2.KeyValue) -> str:
     return definition.key.rpartition(b"/")[2].decode(errors="surrogateescape")
+
+
+def directory_of_objects(definition: kv_pb2.KeyValue) -> str:
+    return directory_defined_by(name_of(definition))
+
+
+def has_namespaces(history: History, layout: Layout) -> bool:
+    """An aggregated API server has no Namespaces under its prefix."""
+    return history.first_key(*prefix_range(layout.key(NAMESPACES, "")), 0) is not None
 
 
 def _stated_name(request: Request, kind: str) -> str | None:

@@ -16,7 +16,7 @@ from conclave.cluster.kubernetes.stored import Stored, is_encrypted, read_stored
 from conclave.cluster.operations.keys.objects.collector import Collector
 from conclave.cluster.operations.keys.objects.definitions import Definitions
 from conclave.cluster.operations.keys.objects.owners import Owners
-from conclave.cluster.operations.keys.objects.parent import NAMED_MAX, Parent
+from conclave.cluster.operations.keys.objects.parent import NAMED_MAX, Parent, has_namespaces
 from conclave.cluster.operations.keys.objects.services import Addresses, addresses_of, clashes
 from conclave.cluster.operations.keys.plan import Omission, Write
 from conclave.cluster.operations.keys.request import Request, joined
@@ -133,9 +133,7 @@ class Review:
             if found := self._history.get(key := layout.key(NAMESPACES, name)):
                 stored = read_stored(found.value)
                 return stored is not None and stored.deleted_s is not None
-            # An aggregated API server has no Namespaces under its prefix.
-            others = prefix_range(layout.key(NAMESPACES, ""))
-            if layout == self._layout or self._history.first_key(*others, 0):
+            if layout == self._layout or has_namespaces(self._history, layout):
                 self._missing_namespaces[key] = layout, name
         return False
 
