@@ -14,6 +14,7 @@ from typing import Protocol
 
 from conclave.cluster.diagnosis.sample import FullPort
 from conclave.cluster.model.names import node_number
+from conclave.cluster.model.quorum import quorum_of
 from conclave.cluster.model.state import State
 from conclave.cluster.process.process import Process
 from conclave.cluster.supervisor.exit_cause import NOTHING, ExitCause
@@ -207,7 +208,7 @@ class Table:
     @property
     def quorum_needed(self) -> int:
         """Voters needed for a majority."""
-        return self.voters // 2 + 1
+        return quorum_of(self.voters)
 
     @property
     def lacks_quorum(self) -> bool:
