@@ -12,7 +12,7 @@ import time
 from collections.abc import Iterator
 from typing import Final, Literal, NamedTuple
 
-from conclave.cluster.engine.external.evidence import NEVER, Member
+from conclave.cluster.engine.external.evidence import NEVER, PolledMember
 from conclave.cluster.engine.external.monitor import Monitor
 from conclave.cluster.engine.external.route import Foreign
 from conclave.cluster.model.errors import Unsafe
@@ -105,16 +105,16 @@ class Certificates:
         reading = Reading(began_s, await presented(port.endpoint, self._files))
         self._readings[port] = max(reading, self._readings.get(port, Reading()))
 
-    def _is_due(self, port: Port, member: Member | None) -> bool:
+    def _is_due(self, port: Port, member: PolledMember | None) -> bool:
         at_s = self._readings.get(port, Reading()).at_s
         if (age_s := time.monotonic() - at_s) < AGAIN_S:
             return False
         has_expired = any(each.expiry.has_passed(time.time()) for each in self._at(port, member))
         return age_s >= EVERY_S or has_expired or (member is not None and member.changed_s > at_s)
 
-    def _ports(self) -> dict[Port, Member | None]:
+    def _ports(self) -> dict[Port, PolledMember | None]:
         """The ports with TLS, each with its member if that is known."""
-        members, ports = self._monitor.evidence.members.values(), dict[Port, Member | None]()
+        members, ports = self._monitor.evidence.members.values(), dict[Port, PolledMember | None]()
         for endpoint, route in self._monitor.routes.items():
             is_own = route.member_id in self._monitor.evidence.members
             has_expired = getattr(route.error, "verify_code", 0) == HAS_EXPIRED
@@ -125,7 +125,7 @@ class Certificates:
             ports |= {Port(each, "peer"): member for each in _peer_endpoints(member)}
         return {port: each for port, each in ports.items() if port.endpoint.startswith("https://")}
 
-    def _at(self, port: Port, member: Member | None) -> Iterator[Certificate]:
+    def _at(self, port: Port, member: PolledMember | None) -> Iterator[Certificate]:
         if not (chain := self._readings.get(port, Reading()).chain):
             return
         from conclave.cluster.settings.expiry import of_server  # loads cryptography
@@ -139,7 +139,7 @@ class Certificates:
                 yield Certificate(each, RENEW, place, member.name if member else None)
 
 
-def _peer_endpoints(member: Member) -> tuple[str, ...]:
+def _peer_endpoints(member: PolledMember) -> tuple[str, ...]:
     """Behind a tunnel, a member's loopback address leads to something else on this machine."""
     ports = {each.rpartition(":")[2] for each in member.advertised}
     is_direct = member.endpoint.rpartition(":")[2] in ports

@@ -42,7 +42,7 @@ class Read(NamedTuple):
 
 
 @dataclass(slots=True, kw_only=True, eq=False)
-class Member:
+class PolledMember:
     """One member of the cluster's list, with what the polls have shown about it."""
 
     id: int
@@ -144,7 +144,7 @@ class Evidence:
         """The names in the target file, by peer URL."""
         self.cluster_id = cluster.cluster_id
         self.members = {
-            each.id: Member(
+            each.id: PolledMember(
                 id=each.id,
                 name=each.name,
                 learner=each.learner,
@@ -171,7 +171,7 @@ class Evidence:
         self._listed_s = NEVER
         """When the members or their votes were last seen to change."""
 
-    def take_read(self, member: Member, read: Read, term: int) -> None:
+    def take_read(self, member: PolledMember, read: Read, term: int) -> None:
         """Add a read. It confirms its leader, unless a later read has confirmed one."""
         member.reads.append(read)
         if read.leader in self.members and read.sent_s >= self.confirmed_s:
@@ -192,7 +192,7 @@ class Evidence:
         if any(self._is_ahead(each, self.members.get(sender), now_s) for each in omitted):
             return True
 
-        def is_led(member: Member) -> bool:
+        def is_led(member: PolledMember) -> bool:
             if member.observation is None:
                 return now_s - member.changed_s < RIVAL_S and bool(member.endpoint)
             return bool(member.follows) and now_s - member.observed_s < RIVAL_S
@@ -200,7 +200,7 @@ class Evidence:
         rivals = sum(is_led(e) and not e.learner and e.id not in self.estranged for e in omitted)
         return rivals > 0 and rivals >= quorum_of(listed)
 
-    def _is_ahead(self, omitted: Member, sender: Member | None, now_s: float) -> bool:
+    def _is_ahead(self, omitted: PolledMember, sender: PolledMember | None, now_s: float) -> bool:
         """A removal is a later entry than any that the removed member has. So a sender with a
         shorter log has lost its data, and founded a cluster. It may have the same IDs, which etcd
         derives from the founding flags: kubeadm's first member does."""
@@ -222,7 +222,7 @@ class Evidence:
             self._listed_s = now_s
         self.members = {
             each.id: self.members.get(each.id)
-            or Member(id=each.id, name=f"{each.id:x}", changed_s=now_s)
+            or PolledMember(id=each.id, name=f"{each.id:x}", changed_s=now_s)
             for each in listed
         }
         for each in listed:

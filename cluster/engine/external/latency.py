@@ -14,7 +14,7 @@ from collections.abc import Sequence
 from statistics import median_low
 from typing import Final
 
-from conclave.cluster.engine.external.evidence import Member, Read
+from conclave.cluster.engine.external.evidence import PolledMember, Read
 from conclave.cluster.supervisor.heartbeats import Heartbeats
 from conclave.node.metrics.heartbeat_log import SentHeartbeat
 
@@ -39,14 +39,14 @@ def wait_s(read_s: float, link_s: float) -> float:
     return max(0.0, read_s - (link_s if link_s < SLOW_LINK_S else 2 * link_s))
 
 
-def round_trip_s(read: Read, leader: Member) -> float:
+def round_trip_s(read: Read, leader: PolledMember) -> float:
     """The round trip to the leader within a follower's read."""
     waits_s = [each.wait_s for each in leader.reads if each.leader == leader.id][-3:]
     majority_s = median_low(waits_s) if leader.responds and waits_s else read.wait_s / 2
     return max(read.wait_s - majority_s, min(read.wait_s / 2, NOISE_S), ROUND_TRIP_S_MIN)
 
 
-def heartbeats(member: Member, leader: Member) -> Heartbeats:
+def heartbeats(member: PolledMember, leader: PolledMember) -> Heartbeats:
     """The recent round trips between the leader and another member."""
     reads = [
         read

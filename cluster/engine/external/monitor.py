@@ -13,7 +13,7 @@ from collections.abc import Callable
 from typing import Final
 
 from conclave.cluster.engine.external.description import ExternalCluster
-from conclave.cluster.engine.external.evidence import Evidence, Member
+from conclave.cluster.engine.external.evidence import Evidence, PolledMember
 from conclave.cluster.engine.external.route import POLL_S, Foreign, Route, Shared
 from conclave.cluster.engine.external.scraper import Scraper
 from conclave.cluster.model.errors import BadRequest
@@ -92,7 +92,7 @@ class Monitor:
         """The routes that the user has named."""
         return [route for route in self.routes.values() if route.is_given]
 
-    def foreign_endpoint(self, member: Member) -> str:
+    def foreign_endpoint(self, member: PolledMember) -> str:
         """A member's own endpoint at which another cluster responds; "" = there is none."""
         for route in self.routes.values():
             is_advertised = route.endpoint in member.advertised and self._reaches_advertised()
@@ -121,7 +121,7 @@ class Monitor:
         self._match_members()  # at once, so that the read after a first status counts
         self._news.set()
 
-    def _endpoints_of(self, member: Member) -> list[str]:
+    def _endpoints_of(self, member: PolledMember) -> list[str]:
         """A member's own endpoints, the best first. A token never leaves TLS."""
         named = [route.endpoint for route in self.given() if route.member_id == member.id]
         if named and self.cluster.target_file:  # it has an endpoint for each member
@@ -146,7 +146,7 @@ class Monitor:
             else:
                 self._explain_silence(member, now_s)
 
-    def _explain_silence(self, member: Member, now_s: float) -> None:
+    def _explain_silence(self, member: PolledMember, now_s: float) -> None:
         last = self.routes.get(member.endpoint)
         if last and (last.responds(now_s) or isinstance(last.error, Foreign)):
             member.endpoint = ""  # clients must not look for it there

@@ -23,7 +23,7 @@ from conclave.cluster.engine.external.evidence import (
     NEVER,
     STATUSES_MAX,
     Evidence,
-    Member,
+    PolledMember,
     Read,
     quorum_of,
 )
@@ -215,7 +215,7 @@ class Route:
             self._side_tasks.cancel("read")
             reader.close()
 
-    def _are_reads_stuck(self, member: Member, connected_s: float) -> bool:
+    def _are_reads_stuck(self, member: PolledMember, connected_s: float) -> bool:
         now_s = time.monotonic()
         if self.is_balanced(now_s):  # the read may count for another member than the status
             return self._side_tasks.runs("read")
@@ -236,7 +236,7 @@ class Route:
 
     # One poll.
 
-    async def _poll(self) -> Member:
+    async def _poll(self) -> PolledMember:
         """Observe the member, and begin its read."""
         if self.is_given:
             self._log_in_first()
@@ -261,7 +261,7 @@ class Route:
         if not self._shared.login.is_settled:
             self._session.renew_soon()
 
-    async def _identify(self, seen: Observation) -> Member:
+    async def _identify(self, seen: Observation) -> PolledMember:
         """The member that has responded. The first response decides which cluster this is."""
         evidence = self._shared.evidence
         if seen.version.startswith(TOO_OLD):
@@ -302,7 +302,7 @@ class Route:
             self._responder_changed_s = time.monotonic()
         self._responder = member_id
 
-    async def _read(self, member: Member, seen: Observation) -> None:
+    async def _read(self, member: PolledMember, seen: Observation) -> None:
         """Make a linearizable read. If it succeeds, it confirms the leader of the observation."""
         evidence, sent_s, leader = self._shared.evidence, time.monotonic(), seen.leader
         if member.learner:

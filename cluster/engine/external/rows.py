@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
-from conclave.cluster.engine.external.evidence import NEVER, Member
+from conclave.cluster.engine.external.evidence import NEVER, PolledMember
 from conclave.cluster.engine.external.latency import round_trip_s
 from conclave.cluster.engine.external.verdict import Verdict
 from conclave.cluster.engine.figures import status_of, totals_of
@@ -99,7 +99,7 @@ class Rows:
         self._rows: dict[int, Row] = {}
         """By the member's ID."""
 
-    def follow_members(self, members: Sequence[Member]) -> None:
+    def follow_members(self, members: Sequence[PolledMember]) -> None:
         """Add and remove rows. A member that gets its name at its first start gets a new row."""
         events, known = self._supervisor.events, set(self._rows)
         names = {each.id: each.name for each in members}
@@ -120,7 +120,7 @@ class Rows:
                 events.append("member.promoted", each.name, member=f"{each.id:x}")
             node.learner = each.learner
 
-    def _add(self, member: Member) -> None:
+    def _add(self, member: PolledMember) -> None:
         node = Node(
             name=member.name,
             member_id=member.id,
@@ -138,7 +138,7 @@ class Rows:
         self._supervisor.dismiss(node)
         del self._rows[node.member_id]
 
-    def update(self, member: Member, verdict: Verdict, entrance: str) -> None:
+    def update(self, member: PolledMember, verdict: Verdict, entrance: str) -> None:
         """Set the state of a node. `entrance` is any endpoint that responds."""
         row = self._rows[member.id]
         node = row.node
@@ -163,7 +163,7 @@ class Rows:
             row.event = event
             self._supervisor.events.append(event, node.name, **facts)
 
-    def report(self, member: Member, leader: Member | None, *, is_recent: bool) -> None:
+    def report(self, member: PolledMember, leader: PolledMember | None, *, is_recent: bool) -> None:
         """Give a node the member's last observation, or none if that is too old."""
         row, seen = self._rows[member.id], member.observation
         if seen is None or not is_recent:

@@ -10,7 +10,7 @@ import asyncio
 import time
 from typing import Final
 
-from conclave.cluster.engine.external.evidence import Evidence, Member
+from conclave.cluster.engine.external.evidence import Evidence, PolledMember
 from conclave.cluster.engine.external.links import KEEP_ALIVE_S, are_all_connected
 from conclave.cluster.engine.external.verdict import WITNESS_S
 from conclave.cluster.observe.reader import Reader
@@ -28,7 +28,7 @@ class Scraper:
     def __init__(self, endpoint: str, tls: Tls, evidence: Evidence) -> None:
         self._reader = Reader(endpoint, tls)
         self._evidence = evidence
-        self._member: Member | None = None
+        self._member: PolledMember | None = None
         """The member whose metrics the endpoint has served last."""
         self._readings = 0
         self.has_tried = False

@@ -11,7 +11,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Final
 
-from conclave.cluster.engine.external.evidence import NEVER, Member
+from conclave.cluster.engine.external.evidence import NEVER, PolledMember
 from conclave.cluster.engine.external.route import POLL_S
 from conclave.cluster.engine.external.rows import Rows
 from conclave.cluster.engine.external.verdict import (
@@ -75,7 +75,9 @@ class Tracker:
             self._rows.report(member, leader, is_recent=member in recent)
         self._follow_leader(leader, recent, now_s)
 
-    def _follow_leader(self, leader: Member | None, recent: list[Member], now_s: float) -> None:
+    def _follow_leader(
+        self, leader: PolledMember | None, recent: list[PolledMember], now_s: float
+    ) -> None:
         nodes, readiness = self._supervisor.nodes, self._supervisor.readiness
         slowest_s = max((each.delay_s for each in recent), default=0.0)
         limit_s = POLL_S + patience_s(slowest_s, self._evidence.is_balanced)
@@ -90,7 +92,7 @@ class Tracker:
         if not self._view.is_blind:
             readiness.update_quorum()
 
-    def _check_loss(self, leader: Node, recent: list[Member], now_s: float) -> None:
+    def _check_loss(self, leader: Node, recent: list[PolledMember], now_s: float) -> None:
         """While no member responds, it is unknown whether the leader is lost. If it is confirmed in
         the same term after that, it never was."""
         readiness = self._supervisor.readiness
@@ -119,7 +121,7 @@ class Tracker:
         ]
         return max(0.0, now_s - max(due_s, default=now_s)) * 1e3
 
-    def _cause_of_loss(self, name: str, recent: list[Member]) -> str:
+    def _cause_of_loss(self, name: str, recent: list[PolledMember]) -> str:
         """Why a member is no longer the leader; "" = it is, or its successor is not confirmed."""
         member, verdict = self._view.seen[name]
         if verdict.state is State.EXITED:
@@ -148,7 +150,7 @@ class Tracker:
         if self._view.is_blind:
             return all(route.has_failed for route in self._monitor.routes.values())
 
-        def is_current(member: Member, verdict: Verdict) -> bool:
+        def is_current(member: PolledMember, verdict: Verdict) -> bool:
             if verdict.reason:
                 return not verdict.is_pending
             return verdict.contact_s >= since_s + (0.0 if verdict.witness else member.delay_s)
@@ -195,7 +197,9 @@ class Tracker:
         return status
 
 
-def _add_metrics(node: NodeDocument, member: Member, verdict: Verdict, leader: str | None) -> None:
+def _add_metrics(
+    node: NodeDocument, member: PolledMember, verdict: Verdict, leader: str | None
+) -> None:
     node["reachable"], node["restarts"] = member.responds, member.restarts
     node["uptime_ms"] = node["late_p99_ms"] = None
     if verdict.witness and leader:

@@ -19,7 +19,7 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from typing import Final, NamedTuple
 
-from conclave.cluster.engine.external.evidence import NEVER, Evidence, Member
+from conclave.cluster.engine.external.evidence import NEVER, Evidence, PolledMember
 from conclave.cluster.engine.external.links import METRICS_AGE_S_MAX, intervals, silent_peers
 from conclave.cluster.model.document import ReasonCode
 from conclave.cluster.model.state import State
@@ -49,13 +49,13 @@ class Verdict:
 
 
 class Testimony(NamedTuple):
-    witness: Member
+    witness: PolledMember
     hears: bool
     at_s: float
     is_asked_for_votes: bool = False
 
 
-def verdict_of(member: Member, evidence: Evidence, now_s: float) -> Verdict:
+def verdict_of(member: PolledMember, evidence: Evidence, now_s: float) -> Verdict:
     if member.responds:
         return _by_own_reads(member)
     silence = f"does not respond ({member.error})"
@@ -87,7 +87,7 @@ def verdict_of(member: Member, evidence: Evidence, now_s: float) -> Verdict:
     return _unheard(member, witness, silence)
 
 
-def since(member: Member, verdict: Verdict, asked_s: float) -> Verdict:
+def since(member: PolledMember, verdict: Verdict, asked_s: float) -> Verdict:
     """The verdict for a question at `asked_s`. Older contact does not make a member healthy."""
     if verdict.reason or verdict.contact_s >= asked_s:
         return verdict
@@ -109,7 +109,7 @@ def is_blind(evidence: Evidence, now_s: float) -> bool:
     return not recent_members(evidence, now_s)
 
 
-def recent_members(evidence: Evidence, now_s: float) -> list[Member]:
+def recent_members(evidence: Evidence, now_s: float) -> list[PolledMember]:
     """The members whose last status still counts."""
     return [
         member
@@ -124,7 +124,7 @@ def patience_s(delay_s: float, is_balanced: bool = False) -> float:
     return SILENCE_S + 4 * delay_s + (BALANCER_S if is_balanced else 0.0)
 
 
-def _by_own_reads(member: Member) -> Verdict:
+def _by_own_reads(member: PolledMember) -> Verdict:
     """The silence ends at the last status, because after that the supervisor's link may be cut."""
     contact_s = member.reads[-1].ended_s if member.reads else NEVER
     if not member.follows:
@@ -139,7 +139,7 @@ def _by_own_reads(member: Member) -> Verdict:
     return Verdict(contact_s=contact_s)
 
 
-def _unheard(member: Member, witness: Member, silence: str) -> Verdict:
+def _unheard(member: PolledMember, witness: PolledMember, silence: str) -> Verdict:
     last = witness.metrics[-1]
     unheard = f"{witness.name} has no contact with it"
     if member.is_port_closed:
@@ -152,7 +152,7 @@ def _unheard(member: Member, witness: Member, silence: str) -> Verdict:
     return Verdict(state=State.UNKNOWN, reason=("silent", text))
 
 
-def _confirmation(member: Member, evidence: Evidence, now_s: float) -> Testimony | None:
+def _confirmation(member: PolledMember, evidence: Evidence, now_s: float) -> Testimony | None:
     """A read at any member shows that the leader runs."""
     found = []
     for peer in evidence.members.values():
@@ -164,7 +164,7 @@ def _confirmation(member: Member, evidence: Evidence, now_s: float) -> Testimony
     return max(found, key=lambda each: each.at_s, default=None)
 
 
-def _own_testimony(member: Member, evidence: Evidence, now_s: float) -> Testimony | None:
+def _own_testimony(member: PolledMember, evidence: Evidence, now_s: float) -> Testimony | None:
     """A load balancer may lead to a member now and then, or only to its metrics."""
     is_led = member.follows and not member.learner
     led_s = member.observed_s if is_led else NEVER
@@ -177,7 +177,7 @@ def _own_testimony(member: Member, evidence: Evidence, now_s: float) -> Testimon
     return None
 
 
-def _testimony(member: Member, evidence: Evidence, now_s: float) -> Testimony | None:
+def _testimony(member: PolledMember, evidence: Evidence, now_s: float) -> Testimony | None:
     """The leader knows best, then a peer that has a leader, then the peer that was read last."""
     peers = [
         peer
@@ -198,7 +198,7 @@ def _testimony(member: Member, evidence: Evidence, now_s: float) -> Testimony | 
     return max(filter(None, found), key=rank, default=None)
 
 
-def _testimony_of(peer: Member, member: Member, evidence: Evidence) -> Testimony | None:
+def _testimony_of(peer: PolledMember, member: PolledMember, evidence: Evidence) -> Testimony | None:
     """Heartbeats pass between the leader and each member. A follower sends messages to another
     follower only to ask for votes, so its keep-alives decide (`links`)."""
     readings = _readings(peer, member)
@@ -228,6 +228,6 @@ def _has_sent(sender: int, before: Metrics, after: Metrics) -> bool:
     return after.received_bytes.get(sender, 0) > before.received_bytes.get(sender, 0)
 
 
-def _readings(peer: Member, member: Member) -> list[Metrics]:
+def _readings(peer: PolledMember, member: PolledMember) -> list[Metrics]:
     """The metrics of a peer since a member has stopped responding."""
     return [each for each in peer.recent_metrics if each.asked_s >= member.changed_s]

@@ -14,7 +14,7 @@ from conclave.cluster.engine.comparer import Comparer
 from conclave.cluster.engine.external import latency
 from conclave.cluster.engine.external.certificates import Certificates
 from conclave.cluster.engine.external.description import ExternalCluster, ExternalMember
-from conclave.cluster.engine.external.evidence import NEVER, Member
+from conclave.cluster.engine.external.evidence import NEVER, PolledMember
 from conclave.cluster.engine.external.links import links
 from conclave.cluster.engine.external.monitor import Monitor
 from conclave.cluster.engine.external.route import Foreign
@@ -47,13 +47,13 @@ class View:
         self.certificates = Certificates(monitor)
         self._name = name
         self._evidence = monitor.evidence
-        self.seen: dict[str, tuple[Member, Verdict]] = {}
+        self.seen: dict[str, tuple[PolledMember, Verdict]] = {}
         """Each member with its verdict, in the order of their names."""
         self.is_blind = True
         """Whether no member responds."""
         self.judged_s = NEVER
 
-    def member(self, name: str) -> Member:
+    def member(self, name: str) -> PolledMember:
         """Raises `NoSuchNode` if it has left the cluster."""
         if name not in self.seen:
             raise NoSuchNode(f"{name} has been removed", hint="conclave status")
@@ -181,14 +181,14 @@ class View:
         return reasons
 
 
-def database_of(member: Member) -> Database:
+def database_of(member: PolledMember) -> Database:
     """If etcd refuses the status, only the metrics have the sizes."""
     sources = (member.observation, member.metrics[-1] if member.metrics else None)
     sizes = ((e.database_bytes, e.in_use_bytes) for e in sources if e and e.database_bytes)
     return Database(member.name, *next(sizes, (0, 0)), quota_bytes(member))
 
 
-def quota_bytes(member: Member) -> int:
+def quota_bytes(member: PolledMember) -> int:
     """0 = unknown."""
     in_metrics = member.metrics[-1].quota_bytes if member.metrics else 0
     return in_metrics or (member.observation.quota_bytes if member.observation else 0)

@@ -20,7 +20,7 @@ import msgspec
 
 from conclave.cluster.client.patience import IDLE_MS
 from conclave.cluster.engine.external.engine import ConnectedEngine
-from conclave.cluster.engine.external.evidence import Member
+from conclave.cluster.engine.external.evidence import PolledMember
 from conclave.cluster.engine.external.route import POLL_S
 from conclave.cluster.engine.external.tracker import Tracker
 from conclave.cluster.engine.own import Fork
@@ -57,11 +57,11 @@ WRONG_MEMBER: Final = "check that its commands in the target file act on the mem
 class Bystanders:
     """The members that were running when the restart of another one began."""
 
-    def __init__(self, members: Iterable[Member]) -> None:
+    def __init__(self, members: Iterable[PolledMember]) -> None:
         self._members = [each for each in members if each.responds]
         self._down: set[int] = set()
 
-    def down(self, *, or_silent: bool = False) -> list[Member]:
+    def down(self, *, or_silent: bool = False) -> list[PolledMember]:
         """Those whose port was closed at any call. Behind a tunnel, a member is only silent."""
         silent = (each for each in self._members if not each.responds)
         self._down |= {each.id for each in silent if each.is_port_closed or or_silent}
@@ -282,7 +282,7 @@ class ConnectedMaintenance:
         finally:
             ended.cancel()
 
-    async def _start_again(self, member: Member) -> str:
+    async def _start_again(self, member: PolledMember) -> str:
         """Start a member with its own command, once its `check` finds no process. It may still be
         shutting down. Returns the result as a sentence."""
         name, end_s = member.name, time.monotonic() + EXIT_MS / 1e3

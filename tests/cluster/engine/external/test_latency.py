@@ -3,7 +3,7 @@
 import pytest
 
 from conclave.cluster.engine.external import latency
-from conclave.cluster.engine.external.evidence import Member, Read
+from conclave.cluster.engine.external.evidence import PolledMember, Read
 
 
 @pytest.mark.parametrize(
@@ -16,8 +16,8 @@ from conclave.cluster.engine.external.evidence import Member, Read
     ],
 )
 def test_only_a_delay_between_the_members_is_late(link_s, read_s, probe_s, is_late):
-    leader = Member(id=1, name="a", responds=True, probes_s={2: probe_s})
-    member = Member(id=2, name="b", responds=True, delay_s=link_s, fastest_s=link_s)
+    leader = PolledMember(id=1, name="a", responds=True, probes_s={2: probe_s})
+    member = PolledMember(id=2, name="b", responds=True, delay_s=link_s, fastest_s=link_s)
     for sent_s in range(3):
         leader.reads.append(Read(sent_s, sent_s, 1, 0.0))
         member.reads.append(Read(sent_s, sent_s + read_s, 1, latency.wait_s(read_s, link_s)))
