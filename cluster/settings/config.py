@@ -64,6 +64,7 @@ from conclave.cluster.host.places import (
     runtime_root,
     write_json,
 )
+from conclave.cluster.model.capabilities import Capabilities, capabilities_in
 from conclave.cluster.model.document import OpenTo
 from conclave.cluster.model.errors import BadRequest, Conflict
 from conclave.cluster.model.names import NAME, NODE_NAME, node_number
@@ -251,6 +252,11 @@ class ClusterConfig(ClusterLimits):
         require_text("--backup-to", self.backup_to)
         backups.check_schedule(self.backup_every_ms, self.backup_keep, self.backup_lag_ms)
         backups.check_location(self.backup_to, is_required=bool(self.backup_every_ms))
+
+    @property
+    def capabilities(self) -> Capabilities:
+        """What the cluster's supervisor can and may do."""
+        return capabilities_in(self.target, ephemeral=self.ephemeral)
 
     @property
     def is_connected(self) -> bool:
