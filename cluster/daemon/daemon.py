@@ -85,7 +85,6 @@ from conclave.cluster.model.errors import (
     Stopping,
     WaitTimeout,
 )
-from conclave.cluster.model.external import Kind
 from conclave.cluster.model.names import node_number
 from conclave.cluster.model.params import Params
 from conclave.cluster.model.state import LIVE
@@ -402,7 +401,7 @@ class Daemon:
             progress.close()
         else:
             await self._start(progress, launched_at)
-        if self._engine.kind is not Kind.OBSERVED:
+        if self._config.capabilities.maintains:
             await self._reconciliation.keep_trying()
 
     async def _repair_after_start(self) -> None:

@@ -19,7 +19,6 @@ import msgspec
 
 from conclave.cluster.faults.fault import InjectedFault
 from conclave.cluster.model.document import StatusDocument
-from conclave.cluster.model.external import Kind
 from conclave.cluster.process.zygote import ForkedChild
 from conclave.cluster.resources.node_config import NodeResources, node_config
 from conclave.cluster.settings.config import ClusterConfig, ClusterPaths, Identity
@@ -49,8 +48,6 @@ class Engine(Protocol):
     Methods with a body are for engines that derive from this class and have nothing to add.
     """
 
-    kind: Kind = Kind.LOCAL
-    """It decides which management commands are permitted."""
     permission: Permission | None = None
     """What may be done to a cluster that others run; None = the cluster is conclave's."""
     peers_use_tcp: bool = False

@@ -35,7 +35,7 @@ from conclave.cluster.engine.target_access import DrillLock, TargetAccess
 from conclave.cluster.faults.fault import InjectedFault, PauseFault
 from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.model.errors import BadRequest, StartFailed, Unsafe
-from conclave.cluster.model.external import NOT_ON_TARGETS, Kind
+from conclave.cluster.model.external import NOT_ON_TARGETS
 from conclave.cluster.model.state import State
 from conclave.cluster.observe.login import Login, Session
 from conclave.cluster.observe.observation import Observation
@@ -126,8 +126,6 @@ class ObservedMember:
 
 class TargetEngine(ExternalEngine[TargetCluster]):
     """The engine of one target."""
-
-    kind = Kind.TARGET
 
     def __init__(
         self,

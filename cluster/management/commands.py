@@ -21,7 +21,12 @@ from typing import Any
 
 from conclave.cluster.engine.own import Engine, OwnEngine
 from conclave.cluster.management.caller import caller_has_left
-from conclave.cluster.management.methods import METHODS, permitted_hint
+from conclave.cluster.management.methods import (
+    METHODS,
+    changes_cluster,
+    check_permitted,
+    permitted_hint,
+)
 from conclave.cluster.management.params import OnNodes
 from conclave.cluster.management.parts import Part, Parts
 from conclave.cluster.model.document import Affected
@@ -33,7 +38,6 @@ from conclave.cluster.model.errors import (
     PartlyDone,
     Stopping,
 )
-from conclave.cluster.model.external import Kind, not_permitted
 from conclave.cluster.model.params import parse_params
 from conclave.cluster.model.selector import Candidate, resolve_all
 from conclave.cluster.model.state import DOWN, State
@@ -108,15 +112,14 @@ class Commands:
             BadRequest: unknown command, or a parameter is unknown or has the wrong type.
             ClusterError: as the command says.
         """
-        changes = method in METHODS and Kind.OBSERVED not in METHODS[method].engines
+        changes = changes_cluster(method)
         self._changing += changes
         try:
             return await self._call(method, params)
         except ClusterError as error:
             if error.hint:
-                error.hint = permitted_hint(
-                    error.hint, self.supervisor.config.name, self.engine.kind
-                )
+                config = self.supervisor.config
+                error.hint = permitted_hint(error.hint, config.name, config.capabilities)
             raise
         finally:
             self._changing -= changes
@@ -127,10 +130,9 @@ class Commands:
         return self._changing > 0
 
     def check_method(self, method: str) -> None:
-        """Raise `BadRequest` unless this kind of cluster permits a command."""
-        kind, permitted = self.engine.kind, METHODS[method].engines
-        if kind not in permitted:
-            raise not_permitted(method, self.supervisor.config.name, kind, permitted)
+        """Raise `BadRequest` unless the cluster permits a command."""
+        config = self.supervisor.config
+        check_permitted(method, config.name, config.capabilities)
 
     async def _call(self, method: str, params: Mapping[str, Any]) -> Result:
         if method in METHODS:  # first, because only connected clusters have `plan`

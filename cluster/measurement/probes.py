@@ -83,7 +83,7 @@ class Prober:
     ) -> None:
         while True:
             await asyncio.sleep(random.uniform(0, 2 * PAUSE_S))  # noqa: S311 (not a secret)
-            if self._reader is not None and self._reader.is_connected:
+            if self._reader is not None and self._reader.is_open:
                 group.create_task(probe(self._reader))
 
     async def _stay_connected(self) -> None:
@@ -92,7 +92,7 @@ class Prober:
         while True:
             wanted = self._new_reader()
             place = wanted.place if wanted else None
-            if place != used or self._reader is None or not self._reader.is_connected:
+            if place != used or self._reader is None or not self._reader.is_open:
                 self._disconnect()
                 used = place
                 if wanted is not None:

@@ -1,33 +1,19 @@
-"""The kinds of clusters, and what to do instead of the commands that an external etcd refuses.
+"""What a status says about an external etcd, and what to do instead of the commands it refuses.
 
-A *connected cluster* is an external etcd that `conclave connect` has named. A *target* is one that
-a drill uses. `cluster.management.methods` says which kinds permit each command. Pure.
+`cluster.management.methods` says which capability each command needs. Pure.
 """
 
 from __future__ import annotations
 
 from collections.abc import Mapping
-from enum import Flag, auto
 from typing import TYPE_CHECKING, Final
 
+from conclave.cluster.model.capabilities import Capabilities
 from conclave.cluster.model.errors import BadRequest, Degraded, Unsafe
 from conclave.cluster.model.node_choice import without_objected
 
 if TYPE_CHECKING:
     from conclave.cluster.model.document import StatusDocument
-
-
-class Kind(Flag):
-    """The kind of a cluster's engine, or several kinds."""
-
-    LOCAL = auto()
-    """conclave's nodes, or real etcds that it runs."""
-    TARGET = auto()
-    OBSERVED = auto()
-    """A connected cluster without `--allow-maintenance`."""
-    MAINTAINED = auto()
-    """A connected cluster with it."""
-
 
 MEMBERS: Final = "conclave does not manage the members of an external etcd"
 DATA: Final = "an external etcd has no saved states"
@@ -58,18 +44,24 @@ NOT_ON_TARGETS: Final[Mapping[str, str]] = {
 DRILL_HINT: Final = "faults and test loads need a drill: conclave drill run DRILL --target FILE"
 
 
-def not_permitted(method: str, cluster: str, kind: Kind, permitted: Kind) -> BadRequest:
-    """The error for a command that only other kinds of clusters permit."""
+def not_permitted(
+    method: str, cluster: str, capabilities: Capabilities, *, is_maintenance: bool
+) -> BadRequest:
+    """The error for a command that needs a capability which a cluster lacks.
+
+    Args:
+        is_maintenance: whether `connect --allow-maintenance` permits the command.
+    """
     if method in PROCEDURES:
         reason, hint = PROCEDURES[method]
         return BadRequest(f"{method}: {reason}", hint=hint)
-    if kind is Kind.TARGET:
+    if capabilities.needs_consent:
         return BadRequest(f"{method}: {NOT_ON_TARGETS[method]}", hint="conclave status")
-    if kind is Kind.LOCAL:
+    if capabilities.runs_members:
         return BadRequest(
             f"{method}: cluster {cluster!r} is not a connected one", hint="conclave ls"
         )
-    explain = only_observed if Kind.MAINTAINED in permitted else refusal
+    explain = only_observed if is_maintenance else refusal
     return explain(method.replace(".", " "), cluster)
 
 

@@ -189,7 +189,7 @@ class _Member:
             return await request()
 
     async def _connect(self) -> None:
-        if not self._reader.is_connected or self._reader.has_new_token:
+        if not self._reader.is_open or self._reader.has_new_token:
             async with asyncio.timeout(TIMEOUT_S):
                 await self._reader.connect()
 

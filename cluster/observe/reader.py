@@ -131,7 +131,7 @@ class Reader:
         return grpc_endpoint(self._address, self._tls, self._session.token)
 
     @property
-    def is_connected(self) -> bool:
+    def is_open(self) -> bool:
         return self._connection is not None and self._connection.connected
 
     @property

@@ -13,6 +13,7 @@ from conclave.cluster.client.patience import IDLE_MS
 from conclave.cluster.directories.space import check_room, running_reserve
 from conclave.cluster.host.deadline import Deadline
 from conclave.cluster.host.store_watch import StoreWatch
+from conclave.cluster.model.capabilities import capabilities_of
 from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.model.errors import BadRequest, Interrupted
 from conclave.cluster.model.external import check_quorum
@@ -69,7 +70,7 @@ def _compaction_limit(
 ) -> Callable[[], float] | None:
     """An `EtcdClient.time_left` that follows a member's store; None = it is not conclave's."""
     node = next((each for each in status["nodes"] if int(each["id"], 16) == member_id), None)
-    if node is None or "target" in status or "connection" in status:
+    if node is None or not capabilities_of(status).runs_members:
         return None
     paths, name = ClusterPaths(Path(status["directory"]), Path()), node["name"]
     watch = StoreWatch(paths.database(name), node["pid"])

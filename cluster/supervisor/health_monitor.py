@@ -139,7 +139,7 @@ class HealthMonitor:
     def use(self, config: ClusterConfig) -> None:
         """Take the cluster's present settings."""
         election_ms = config.tick_ms * config.election_ticks
-        self._election_ms = ETCD_ELECTION_MS if config.target else election_ms
+        self._election_ms = election_ms if config.capabilities.runs_members else ETCD_ELECTION_MS
         self._config = config
 
     @property
@@ -296,8 +296,8 @@ class HealthMonitor:
             databases=[self.database_of(node) for node in self._nodes.serving],
             versions={node.name: node.version for node in self._nodes.serving if node.version},
             certificates=concerns.certificates,
-            is_external=bool(self._config.target),
-            allows_maintenance=not self._config.target,
+            runs_members=self._config.capabilities.runs_members,
+            allows_maintenance=self._config.capabilities.runs_members,
         )
         outlook = self._remote.outlook(outlook) if self._remote else outlook
         running = (each for each in facts.members if each.process is State.RUNNING)

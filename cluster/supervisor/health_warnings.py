@@ -89,7 +89,7 @@ class Outlook:
     certificates: Sequence[Certificate] = ()
     versions: Mapping[str, str] = field(default_factory=dict)
     """Of the members that serve, where known."""
-    is_external: bool = False
+    runs_members: bool = True
     allows_maintenance: bool = True
 
 

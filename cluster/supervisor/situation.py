@@ -54,7 +54,7 @@ def situation_of(
         unfinished=next(iter(facts.unfinished), ""),
         space=full or nearly_full(outlook),
         runs_etcd=facts.runs_etcd,
-        is_external=outlook.is_external,
+        runs_members=outlook.runs_members,
         allows_maintenance=outlook.allows_maintenance,
     )
 

@@ -4,7 +4,7 @@ import pytest
 
 from conclave import Cluster
 from conclave.cluster.management.methods import refused_in
-from conclave.cluster.model.external import Kind
+from conclave.cluster.model.capabilities import MAINTAINED, OBSERVED
 from conclave.node.client.etcd_client import ClientError, EtcdClient
 from conclave.node.proto import rpc
 from tests.support.api_client import ApiClient
@@ -68,12 +68,10 @@ def test_member_with_its_log_in_another_directory_is_found(home, tmp_path):
     assert found["samples"][-1]["members"]["m0"]["process"]["disk_free_bytes"]
 
 
-@pytest.mark.parametrize(
-    "kind", [Kind.OBSERVED, pytest.param(Kind.MAINTAINED, marks=pytest.mark.long)]
-)
+@pytest.mark.parametrize("kind", [OBSERVED, pytest.param(MAINTAINED, marks=pytest.mark.long)])
 def test_output_for_a_connected_cluster_names_no_refused_command(home, tmp_path, kind):
     with EtcdCluster(tmp_path) as etcd, EtcdClient(etcd.endpoints[:2]) as client:
-        permission = ["--allow-maintenance"] * (kind is Kind.MAINTAINED)
+        permission = ["--allow-maintenance"] * (kind is MAINTAINED)
         home.done("connect", "prod", "--endpoints", ",".join(etcd.endpoints), *permission)
         full = rpc.AlarmRequest(
             action=rpc.AlarmRequest.ACTIVATE, memberID=client.status().leader, alarm="NOSPACE"
@@ -102,5 +100,5 @@ def test_output_for_a_connected_cluster_names_no_refused_command(home, tmp_path,
         for text in (result.stdout + result.stderr).splitlines():
             assert refused_in(text, kind) == [], (line, text)
     assert "journalctl" in results["logs m2"].stderr
-    way = "--allow-maintenance" if kind is Kind.OBSERVED else "--target"
+    way = "--allow-maintenance" if kind is OBSERVED else "--target"
     assert way in results["start m2"].stderr

@@ -83,7 +83,7 @@ class Hints:
             defrag = f"defragment, {GUIDE}{disarm}"
             compact = f"compact and {defrag}"
         larger = "raise --quota-backend-bytes on each member"
-        if not self._now.is_external:
+        if self._now.runs_members:
             larger = self._command(f"up --rolling --quota-backend-bytes {_doubled(space)}")
         if step.action == "enlarge":
             return f"{larger}{disarm}; or delete keys that are not needed, then {compact}"

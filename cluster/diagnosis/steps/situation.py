@@ -84,7 +84,7 @@ class Situation:
     space: Space | None = None
     slow_leader: SlowLeader | None = None
     runs_etcd: bool = False
-    is_external: bool = False
+    runs_members: bool = True
     allows_maintenance: bool = True
 
     @property

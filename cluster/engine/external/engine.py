@@ -27,7 +27,6 @@ from conclave.cluster.engine.own import Engine, Fork
 from conclave.cluster.faults.fault import InjectedFault
 from conclave.cluster.model import external
 from conclave.cluster.model.errors import BadRequest, ClusterError, Conflict
-from conclave.cluster.model.external import Kind
 from conclave.cluster.model.state import State
 from conclave.cluster.observe.login import TIMEOUT_S
 from conclave.cluster.process.attendant import Outside, OutsideOrder
@@ -110,7 +109,6 @@ class ConnectedEngine(ExternalEngine[ExternalCluster]):
         super().__init__(described_in(config), paths)
         self._config = config
         self._name = config.name
-        self.kind = Kind.MAINTAINED if self._cluster.allows_maintenance else Kind.OBSERVED
         self._monitor = Monitor(self._cluster, self._secrets.password)
         self._view = View(self._monitor, config.name)
         self._login_end_s = time.monotonic() + TIMEOUT_S

@@ -350,7 +350,7 @@ class BackupSchedule:
     def _hint_for(self, error: ClusterError) -> str:
         """The hints of errors are written for a command, but the schedule retries by itself."""
         config = self._supervisor.config
-        if error.hint == AS_ROOT and config.is_connected:
+        if error.hint == AS_ROOT and config.capabilities.login_per_command:
             return f"conclave connect {config.name} --user root"
         if error.hint == AS_ROOT:
             return f"conclave snapshot ls --user root -c {config.name}"

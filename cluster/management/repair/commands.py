@@ -17,7 +17,7 @@ from conclave.cluster.management.repair.performer import Performer, batch_of
 from conclave.cluster.management.repair.survey import Look, Survey
 from conclave.cluster.model.document import HealthDocument
 from conclave.cluster.model.errors import WaitTimeout
-from conclave.cluster.model.external import Kind, only_observed
+from conclave.cluster.model.external import only_observed
 from conclave.cluster.model.hints import for_cluster
 from conclave.cluster.model.repair import REPAIR_SCHEMA, PerformedStep, RepairDocument
 from conclave.cluster.supervisor.health import of_members
@@ -34,7 +34,7 @@ async def repair(
 ) -> RepairDocument:
     """Perform the steps that are possible, until none is left or the caller has gone."""
     name, performed = commands.supervisor.config.name, list[PerformedStep]()
-    if commands.engine.kind is Kind.OBSERVED and not params.dry_run:
+    if not (commands.supervisor.config.capabilities.repairs or params.dry_run):
         raise only_observed("repair", name)
 
     def may_perform(step: Step) -> bool:

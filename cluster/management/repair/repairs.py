@@ -92,7 +92,7 @@ class Repairs:
     def _check_automatic(self) -> None:
         if not (config := self._supervisor.config).auto_repair:
             how = command_for(config.name, "up --rolling --auto-repair")
-            if config.is_connected:
+            if not config.capabilities.runs_members:
                 how = f"conclave connect {config.name} --allow-maintenance --auto-repair"
             raise Conflict(f"cluster {config.name!r} has no automatic repairs", hint=how)
 

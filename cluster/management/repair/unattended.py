@@ -217,7 +217,7 @@ class Unattended:
             return False
         wait_s = SLOWNESS_WAIT_S if step.action == "transfer" else WAIT_S
         wait_s *= 2 ** self._ledger.count(step, time.time())
-        if self._supervisor.config.is_connected and step.action == "start":
+        if self._supervisor.config.capabilities.follows_members and step.action == "start":
             wait_s = max(wait_s, EXTERNAL_WAIT_S)
         return time.monotonic() - problem.since_s >= wait_s
 

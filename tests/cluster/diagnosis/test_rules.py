@@ -22,8 +22,8 @@ from conclave.cluster.diagnosis.sample import (
 )
 from conclave.cluster.diagnosis.steps.situation import Member, Situation, Space
 from conclave.cluster.management.methods import refused_in
+from conclave.cluster.model.capabilities import OBSERVED
 from conclave.cluster.model.document import ReasonCode
-from conclave.cluster.model.external import Kind
 
 MIB = 1 << 20
 CALM = {
@@ -418,4 +418,4 @@ def test_steps_for_an_external_etcd_need_no_permission(is_past):
     reasons = [reason(code, "n2") for code in get_args(ReasonCode)]
     for found in (starting, samples(), *(each for rows in UNWELL.values() for each in rows)):
         for cause in causes(found, is_external=True, is_past=is_past, reasons=reasons):
-            assert refused_in(cause["next"], Kind.OBSERVED) == [], cause
+            assert refused_in(cause["next"], OBSERVED) == [], cause

@@ -21,7 +21,7 @@ from conclave.cluster.model import (
     repair,
     restored_keys,
 )
-from conclave.cluster.model.external import Kind
+from conclave.cluster.model.capabilities import MAINTAINED, OBSERVED, OWN, TARGET, Capabilities
 from conclave.cluster.model.service_settings import settings as service_settings
 from tests.generators.reference.json_type import json_type
 from tests.generators.reference.markdown import code, field_texts, summary, table
@@ -230,22 +230,21 @@ def page() -> str:
             parts += [f"#### {name}\n", f"{method.purpose or summary(method.params)}\n"]
             parts.append(parameter_table(method.params, field_texts(method.params)))
             parts.append(f"Response: {answer_of(method)}\n")
-            also = EXTERNAL[method.engines & ~Kind.LOCAL]
-            parts.append(also if Kind.LOCAL in method.engines else also.replace("Also", "Only"))
+            also = EXTERNAL[tuple(filter(method.is_permitted, (TARGET, OBSERVED, MAINTAINED)))]
+            parts.append(also if method.is_permitted(OWN) else also.replace("Also", "Only"))
     parts.append("## Documents\n")
     for kind in reachable():
         parts += [f"### {kind.__name__}\n", f"{summary_of(kind)}\n", document_table(kind)]
     return "\n".join(filter(None, parts))
 
 
-CONNECTED = Kind.OBSERVED | Kind.MAINTAINED
-EXTERNAL = {
-    Kind(0): "",
-    Kind.MAINTAINED: "Also with `connect --allow-maintenance`.\n",
-    Kind.TARGET: "Also on a drill's target.\n",
-    Kind.TARGET | Kind.MAINTAINED: "Also on a target, and with `connect --allow-maintenance`.\n",
-    Kind.TARGET | CONNECTED: "Also on any external etcd.\n",
-    CONNECTED: "Also on a connected cluster.\n",
+EXTERNAL: dict[tuple[Capabilities, ...], str] = {
+    (): "",
+    (MAINTAINED,): "Also with `connect --allow-maintenance`.\n",
+    (TARGET,): "Also on a drill's target.\n",
+    (TARGET, MAINTAINED): "Also on a target, and with `connect --allow-maintenance`.\n",
+    (TARGET, OBSERVED, MAINTAINED): "Also on any external etcd.\n",
+    (OBSERVED, MAINTAINED): "Also on a connected cluster.\n",
 }
 ENVELOPE = {
     "method": "The method name.",

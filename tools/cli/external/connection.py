@@ -74,7 +74,7 @@ class Connection:
         self.warnings: list[str] = []
         check_location(name, None)
         config, _ = load(describe(name).directory / "cluster.json") or (None, None)
-        if config is not None and not config.is_connected:
+        if config is not None and not config.capabilities.follows_members:
             raise other_kind(config)
         self._config = config
         self._stored = None

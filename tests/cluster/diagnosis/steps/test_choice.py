@@ -15,7 +15,7 @@ from conclave.cluster.diagnosis.steps.situation import (
     Space,
 )
 from conclave.cluster.management.methods import refused_in
-from conclave.cluster.model.external import Kind
+from conclave.cluster.model.capabilities import MAINTAINED, OBSERVED
 
 MIB = 1 << 20
 SLOW = SlowLeader(name="n1", finding="slow", successor="n2")
@@ -126,7 +126,11 @@ def test_no_step_but_a_start_is_performed_without_a_quorum_of_others(size):
             "conclave up --rolling --quota-backend-bytes 4GiB -c a && conclave alarm disarm -c a; "
             "or delete keys",
         ),
-        ({"space": space("unknown"), "is_external": True}, "a", "raise --quota-backend-bytes on "),
+        (
+            {"space": space("unknown"), "runs_members": False},
+            "a",
+            "raise --quota-backend-bytes on ",
+        ),
         ({"space": space("fragmentation"), "allows_maintenance": False}, "a", "defragment, as in"),
         ({"slow_leader": SLOW}, "a", "conclave transfer n2 -c a"),
     ],
@@ -144,11 +148,11 @@ def test_name_of_an_external_member_stays_one_word():
     assert Hints(now, "prod").of(step) == "conclave start 'a;b' -c prod"
 
 
-@pytest.mark.parametrize("kind", [Kind.OBSERVED, Kind.MAINTAINED])
+@pytest.mark.parametrize("kind", [OBSERVED, MAINTAINED])
 def test_hints_of_a_connected_cluster_name_only_commands_that_it_permits(kind):
     facts = {
-        "is_external": True,
-        "allows_maintenance": kind is Kind.MAINTAINED,
+        "runs_members": False,
+        "allows_maintenance": kind is MAINTAINED,
         "slow_leader": SLOW,
     }
     contents = ("unknown", "history", "fragmentation", "keys", "alarm")
