@@ -14,9 +14,9 @@ from pathlib import Path
 import pytest
 
 from conclave.node.api.service import SERVICES, Services
+from conclave.node.flags.flag import Use
+from conclave.node.flags.flag_table import FLAGS
 from conclave.node.proto.pool import POOL
-from conclave.tools.etcd.flag import Use
-from conclave.tools.etcd.flag_table import FLAGS
 from tests.support.api_member import ApiMember
 
 PAGE = Path(__file__).parents[2] / "docs" / "compatibility.md"

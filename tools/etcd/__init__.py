@@ -3,8 +3,7 @@
 It takes etcd's flags and environment, prints etcd's log lines and ends with etcd's exit codes.
 
     program                          the start and the end of the member
-    flag, flag_table, config_file    the command line, the environment and the configuration file
-    settings                         checks the flags together and translates them
+    settings                         checks the flags (`node.flags`) together and translates them
     bootstrap, identity              find or compute the IDs of the member and its cluster
     data_directory                   the record that a member keeps
     listeners, journal               sockets and log

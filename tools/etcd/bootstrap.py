@@ -22,11 +22,12 @@ import msgspec
 
 from conclave.node.config import MemberSpec, NodeConfig
 from conclave.node.errors import ConfigError
+from conclave.node.flags.errors import Refused
+from conclave.node.flags.url import texts
 from conclave.node.kernel import OF_MEMBER, refusal
 from conclave.node.peers.addresses import Introduction, address_of
 from conclave.node.peers.host_names import look_up, machine_id
 from conclave.tools.etcd.data_directory import FORMAT, DataDirectory, Record
-from conclave.tools.etcd.errors import Refused
 from conclave.tools.etcd.identity import (
     ClusterIdentity,
     check_members,
@@ -37,7 +38,6 @@ from conclave.tools.etcd.identity import (
 )
 from conclave.tools.etcd.journal import Journal
 from conclave.tools.etcd.settings import Settings
-from conclave.tools.etcd.url import texts
 from conclave.transport.mesh.frame import Channel
 from conclave.transport.mesh.mesh import MEMBER_LIST_QUERY
 from conclave.transport.mesh.route import TLS, endpoint_of, socket_target, split_tls

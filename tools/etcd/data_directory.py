@@ -24,8 +24,8 @@ from shlex import quote
 from typing import Any
 
 from conclave.cluster.host.places import parse_json, write_json
+from conclave.node.flags.errors import Refused
 from conclave.node.peers.addresses import address_of
-from conclave.tools.etcd.errors import Refused
 from conclave.tools.etcd.identity import ClusterIdentity, InitialMember
 from conclave.transport.claim import Claim, Claimed
 from conclave.transport.mesh.route import is_port, split_tls

@@ -18,11 +18,11 @@ from dataclasses import dataclass
 from functools import partial
 
 from conclave.node.config import IN_POD_VARIABLE
+from conclave.node.flags.errors import Refused
+from conclave.node.flags.url import Url, texts
 from conclave.node.options.founding_id import cluster_id, member_id
 from conclave.node.peers.addresses import Introduction, address_of, is_supervised
 from conclave.node.peers.host_names import look_up
-from conclave.tools.etcd.errors import Refused
-from conclave.tools.etcd.url import Url, texts
 from conclave.transport.mesh.route import is_port
 
 Members = Mapping[str, tuple[Url, ...]]

@@ -17,9 +17,9 @@ from contextlib import ExitStack, suppress
 from dataclasses import replace
 from typing import NamedTuple
 
+from conclave.node.flags.url import Url
 from conclave.node.peers.host_names import look_up
 from conclave.tools.etcd.settings import Settings
-from conclave.tools.etcd.url import Url
 from conclave.transport.tcp_socket import ANY_ADDRESS
 
 BACKLOG = 512

@@ -11,9 +11,9 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from conclave.tools.etcd.errors import Refused
-from conclave.tools.etcd.flag import ParsedFlags
-from conclave.tools.etcd.restrictions import OF_PEERS, PEER_RULES, require_unset
+from conclave.node.flags.errors import Refused
+from conclave.node.flags.flag import ParsedFlags
+from conclave.node.flags.restrictions import OF_PEERS, PEER_RULES, require_unset
 from conclave.transport.tls.files import ServerFiles
 from conclave.transport.tls.peer_files import PeerFiles
 

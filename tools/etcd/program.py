@@ -25,23 +25,23 @@ from typing import TYPE_CHECKING, NoReturn
 
 from conclave.cluster.host import systemd
 from conclave.node.config import ETCD_VERSION, IN_POD_VARIABLE
-from conclave.node.options.settings import flag_of
-from conclave.tools.etcd.data_directory import former_peer_port
-from conclave.tools.etcd.errors import Refused, UsageError
-from conclave.tools.etcd.flag import ParsedFlags, file_of, read
-from conclave.tools.etcd.flag_table import FLAGS, USAGE, help_lines
-from conclave.tools.etcd.journal import Journal, open_targets
-from conclave.tools.etcd.listeners import Listeners
-from conclave.tools.etcd.peer_settings import peer_warnings
-from conclave.tools.etcd.restrictions import (
+from conclave.node.flags.errors import Refused, UsageError
+from conclave.node.flags.flag import ParsedFlags, file_of, read
+from conclave.node.flags.flag_table import FLAGS, USAGE, help_lines
+from conclave.node.flags.restrictions import (
     OF_CLIENTS,
     SHARED_TLS,
     check_beside_file,
     check_spelling,
 )
+from conclave.node.flags.url import Url, texts
+from conclave.node.options.settings import flag_of
+from conclave.tools.etcd.data_directory import former_peer_port
+from conclave.tools.etcd.journal import Journal, open_targets
+from conclave.tools.etcd.listeners import Listeners
+from conclave.tools.etcd.peer_settings import peer_warnings
 from conclave.tools.etcd.settings import Settings, adjustments, build_settings
 from conclave.tools.etcd.subcommands import SUBCOMMANDS, run_subcommand
-from conclave.tools.etcd.url import Url, texts
 from conclave.transport.text_file import BadText, read_bytes
 
 if TYPE_CHECKING:
@@ -122,7 +122,7 @@ def read_file(path: Path, journal: Journal) -> ParsedFlags:
         Refused: the file has an invalid or unsupported value.
         OSError: the file cannot be read.
     """
-    from conclave.tools.etcd.config_file import words_of  # loads a YAML parser
+    from conclave.node.flags.config_file import words_of  # loads a YAML parser
 
     try:
         content = read_bytes(path)

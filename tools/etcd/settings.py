@@ -16,14 +16,14 @@ from conclave.duration import go_duration
 from conclave.node.auth.passwords import usable_cost
 from conclave.node.config import REQUEST_BYTES_MAX, Limits, Ticks
 from conclave.node.errors import ConfigError
+from conclave.node.flags.errors import Refused
+from conclave.node.flags.flag import ParsedFlags
+from conclave.node.flags.flag_table import FLAGS
+from conclave.node.flags.restrictions import CLIENT_RULES, OF_CLIENTS, require_unset
+from conclave.node.flags.url import Url, read_members, texts
 from conclave.node.options.settings import LOOPBACK, SETTINGS, flag_of, items_of
 from conclave.node.options.token_option import parse as parse_token_option
-from conclave.tools.etcd.errors import Refused
-from conclave.tools.etcd.flag import ParsedFlags
-from conclave.tools.etcd.flag_table import FLAGS
 from conclave.tools.etcd.peer_settings import peer_files
-from conclave.tools.etcd.restrictions import CLIENT_RULES, OF_CLIENTS, require_unset
-from conclave.tools.etcd.url import Url, read_members, texts
 from conclave.transport.tcp_socket import ANY_ADDRESS
 from conclave.transport.tls.ciphers import CIPHERS
 from conclave.transport.tls.files import VERSIONS, ServerFiles, Version

@@ -20,14 +20,14 @@ from pathlib import Path
 from typing import NoReturn
 
 from conclave.cluster.host.ownership import private_folder
+from conclave.node.flags.errors import Refused
+from conclave.node.flags.flag import ParsedFlags, Value, file_of
+from conclave.node.flags.flag_table import FLAGS
+from conclave.node.flags.url import read_url, read_urls, texts
 from conclave.tools.etcd import program as etcd
 from conclave.tools.etcd.data_directory import DataDirectory
-from conclave.tools.etcd.errors import Refused
-from conclave.tools.etcd.flag import ParsedFlags, Value, file_of
-from conclave.tools.etcd.flag_table import FLAGS
 from conclave.tools.etcd.journal import Journal
 from conclave.tools.etcd.settings import Settings, build_settings
-from conclave.tools.etcd.url import read_url, read_urls, texts
 from conclave.tools.image import account, container
 from conclave.tools.image.health import CLIENT_URLS
 from conclave.tools.image.variables import OF_ETCD, Variables, member_variables, read_variables

@@ -12,9 +12,9 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
-from conclave.tools.etcd.errors import Refused
-from conclave.tools.etcd.flag import flags_by_variable
-from conclave.tools.etcd.flag_table import FLAGS
+from conclave.node.flags.errors import Refused
+from conclave.node.flags.flag import flags_by_variable
+from conclave.node.flags.flag_table import FLAGS
 from conclave.transport.text_file import BadText, read_text
 
 OF_ETCD = frozenset(flags_by_variable(FLAGS)) - {"ETCD_VERSION"}

@@ -1,1 +1,1 @@
-"""Reads what users configure: quantities, YAML, the options of a cluster, and services."""
+"""Reads what users configure: quantities, the options of a cluster, and services."""

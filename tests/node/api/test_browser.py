@@ -11,8 +11,8 @@ import pytest
 
 from conclave.cluster.settings.config import ClusterConfig, Identity, load, save
 from conclave.node.config import Limits
-from conclave.tools.etcd.flag import read
-from conclave.tools.etcd.flag_table import FLAGS
+from conclave.node.flags.flag import read
+from conclave.node.flags.flag_table import FLAGS
 from conclave.tools.etcd.settings import build_settings
 from tests.support.api_member import ApiMember, ServedMember
 from tests.support.etcd_process import running_etcd

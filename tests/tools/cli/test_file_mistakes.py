@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 
+from conclave.node.flags.config_file import words_of
+from conclave.node.flags.errors import Refused
 from conclave.tools.cli.framework.exit import Exit
 from conclave.tools.drill.target.file import Target
 from conclave.tools.drill.target.survey import login_of
-from conclave.tools.etcd.config_file import words_of
-from conclave.tools.etcd.errors import Refused
 from tests.support.command import RunConclave, error_of
 from tests.support.saved_text import SAVED, UNREADABLE
 

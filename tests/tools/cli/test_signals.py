@@ -202,7 +202,7 @@ def signals_of(pid: int, field: str) -> set[int]:
         ("conclave", "click", "status -c absent"),  # for the report of an error
         ("conclave", "click", "kv get a b --prefix"),
         ("conclave", "conclave.tools.cli.framework.suggestion", "statsu"),
-        ("conclave_etcd", "conclave.tools.etcd.flag", ""),
+        ("conclave_etcd", "conclave.node.flags.flag", ""),
     ],
 )
 def test_interrupt_while_a_program_loads_is_silent(program: str, module: str, line: str) -> None:

@@ -9,11 +9,11 @@ from pathlib import Path
 
 import pytest
 
-from conclave.tools.etcd.flag import read
-from conclave.tools.etcd.flag_table import FLAGS
+from conclave.node.flags.flag import read
+from conclave.node.flags.flag_table import FLAGS
+from conclave.node.flags.url import read_url, texts
 from conclave.tools.etcd.listeners import Listeners, bind
 from conclave.tools.etcd.settings import build_settings
-from conclave.tools.etcd.url import read_url, texts
 from tests.support.etcd_cluster import free_ports
 
 ANY = "http://127.0.0.1:0"

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from conclave.tools.etcd.config_file import words_of
-from conclave.tools.etcd.errors import Refused
-from conclave.tools.etcd.flag import read
-from conclave.tools.etcd.flag_table import FLAGS
+from conclave.node.flags.config_file import words_of
+from conclave.node.flags.errors import Refused
+from conclave.node.flags.flag import read
+from conclave.node.flags.flag_table import FLAGS
 from conclave.tools.etcd.peer_settings import peer_warnings
 from conclave.tools.etcd.settings import build_settings
 from conclave.transport.tls.files import ServerFiles

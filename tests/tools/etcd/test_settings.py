@@ -7,13 +7,14 @@ from pathlib import Path
 import pytest
 
 from conclave.node.config import Limits, Ticks
+from conclave.node.flags.errors import Refused
+from conclave.node.flags.flag import read
+from conclave.node.flags.flag_table import FLAGS
+from conclave.node.flags.url import Url, read_members, read_urls, texts
 from conclave.node.options.founding_id import cluster_id, member_id
 from conclave.node.peers.addresses import Introduced, Introduction
 from conclave.tools.etcd.bootstrap import node_config
 from conclave.tools.etcd.data_directory import DataDirectory, Record
-from conclave.tools.etcd.errors import Refused
-from conclave.tools.etcd.flag import read
-from conclave.tools.etcd.flag_table import FLAGS
 from conclave.tools.etcd.identity import (
     ClusterIdentity,
     InitialMember,
@@ -22,7 +23,6 @@ from conclave.tools.etcd.identity import (
     new_cluster,
 )
 from conclave.tools.etcd.settings import Settings, build_settings
-from conclave.tools.etcd.url import Url, read_members, read_urls, texts
 from conclave.transport.tls.files import ServerFiles
 
 ONE, TWO, THREE = (f"http://127.0.0.1:{port}" for port in (1, 2, 3))

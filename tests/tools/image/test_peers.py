@@ -6,12 +6,12 @@ from threading import Thread
 import pytest
 import zmq
 
+from conclave.node.flags.errors import Refused
+from conclave.node.flags.flag import read
+from conclave.node.flags.flag_table import FLAGS
 from conclave.node.peers.addresses import address_of
 from conclave.node.peers.host_names import HostNames, look_up
 from conclave.tools.etcd.bootstrap import bootstrap
-from conclave.tools.etcd.errors import Refused
-from conclave.tools.etcd.flag import read
-from conclave.tools.etcd.flag_table import FLAGS
 from conclave.tools.etcd.journal import Journal
 from conclave.tools.etcd.settings import build_settings
 from tests.support.polling import until

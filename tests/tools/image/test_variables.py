@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from conclave.tools.etcd.errors import Refused
+from conclave.node.flags.errors import Refused
 from conclave.tools.image.container import BITNAMI_DATA
 from conclave.tools.image.member import warnings_for
 from conclave.tools.image.variables import (

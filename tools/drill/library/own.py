@@ -13,8 +13,8 @@ from conclave.cluster.host.ownership import read_found
 from conclave.tools.scenario.errors import BadDrill
 from conclave.tools.scenario.plan.drill import Drill
 from conclave.tools.scenario.plan.file import load_drill
-from conclave.tools.settings.yaml_tree import yaml_text
 from conclave.transport.text_file import BYTES_MAX
+from conclave.transport.yaml_tree import yaml_text
 
 FOLDER: Final = "drills"
 """The usual folder, in the working directory."""

@@ -31,7 +31,7 @@ from conclave.tools.scenario.plan.file import edit_hint, hinting, text_of
 from conclave.tools.scenario.plan.notation import fields_of, read_field
 from conclave.tools.scenario.plan.variable import FilledText
 from conclave.tools.scenario.plan.yaml_value import YamlValue, open_tree
-from conclave.tools.settings.yaml_tree import read_yaml_text
+from conclave.transport.yaml_tree import read_yaml_text
 
 PRESETS: Final = ("unit", "container", "pod", "static_pod")
 LOCAL: Final = "local"

@@ -26,6 +26,7 @@ from conclave.cluster.engine.stores.etcd import open_data
 from conclave.cluster.host.places import is_mount_point
 from conclave.cluster.operations.stores.aside import move, sync_tree
 from conclave.node.errors import ConfigError
+from conclave.node.flags.errors import Refused
 from conclave.node.storage.restore import first_state
 from conclave.node.storage.salvage import Salvaged
 from conclave.node.storage.snapshot_file import SnapshotFile
@@ -33,7 +34,6 @@ from conclave.store.config import OFFLINE
 from conclave.store.copy import clone_founder
 from conclave.store.leveldb import LevelDBEngine
 from conclave.tools.etcd.data_directory import UNFINISHED, DataDirectory
-from conclave.tools.etcd.errors import Refused
 from conclave.tools.etcd.identity import ClusterIdentity, InitialMember
 from conclave.tools.etcd.procedures.donor import Source, choose
 from conclave.tools.etcd.procedures.etcd_data import EtcdData, Membership

@@ -16,10 +16,10 @@ from itertools import combinations
 from typing import NamedTuple
 
 from conclave.cluster.engine.stores.etcd_log import Log
+from conclave.node.flags.errors import Refused
 from conclave.node.machine.versions import compact_revision, decoding, main_at
 from conclave.node.proto import kv
 from conclave.node.storage.snapshot_file import SnapshotFile
-from conclave.tools.etcd.errors import Refused
 from conclave.tools.etcd.procedures.etcd_data import EtcdData
 from conclave.tools.etcd.procedures.etcd_requests import corrupt_members
 from conclave.wording import listed

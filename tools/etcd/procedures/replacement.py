@@ -22,6 +22,7 @@ from typing import Final
 
 from conclave.cluster.operations.stores.aside import move, set_aside, sync_tree
 from conclave.node.errors import ConfigError
+from conclave.node.flags.errors import Refused
 from conclave.node.raft.message import ConfState
 from conclave.node.raft.storage import FOUNDING_INDEX, FOUNDING_TERM
 from conclave.node.storage.disk import encode_conf
@@ -33,7 +34,6 @@ from conclave.store.leveldb import LevelDBEngine, describe_failure
 from conclave.store.record import Position
 from conclave.store.space import free_bytes, reserve_for
 from conclave.tools.etcd.data_directory import DataDirectory, Record
-from conclave.tools.etcd.errors import Refused
 from conclave.tools.etcd.identity import ClusterIdentity
 from conclave.wording import format_needed
 

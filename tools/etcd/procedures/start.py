@@ -18,6 +18,7 @@ from pathlib import Path
 
 from conclave.cluster.engine.stores.own import salvaged_copy
 from conclave.node.errors import ConfigError
+from conclave.node.flags.errors import Refused
 from conclave.node.machine.versions import compact_revision
 from conclave.node.raft.message import EntryKind
 from conclave.node.storage.disk import decode_conf
@@ -31,7 +32,6 @@ from conclave.store.mark import Mark
 from conclave.store.record import Position
 from conclave.store.space import size_of_tree
 from conclave.tools.etcd.data_directory import DataDirectory, Record
-from conclave.tools.etcd.errors import Refused
 from conclave.tools.etcd.identity import check_reachable
 from conclave.tools.etcd.journal import Journal
 from conclave.tools.etcd.procedures.convert import refusal_of

@@ -21,8 +21,8 @@ from conclave.tools.kube.control_plane.programs import examine, folders, require
 from conclave.tools.kube.errors import BadManifest
 from conclave.tools.kube.manifests.documents import parse_objects
 from conclave.tools.settings.shell_command import shell_command
-from conclave.tools.settings.yaml_tree import read_yaml_text, yaml_text
 from conclave.transport.text_file import BadText
+from conclave.transport.yaml_tree import read_yaml_text, yaml_text
 
 SUFFIXES: Final = (".yaml", ".yml", ".json")
 KUSTOMIZATIONS: Final = ("kustomization.yaml", "kustomization.yml", "Kustomization")

@@ -51,9 +51,9 @@ from conclave.tools.scenario.plan.step import (
 )
 from conclave.tools.scenario.plan.variable import LATE, as_written
 from conclave.tools.scenario.plan.yaml_value import YamlValue, open_tree
-from conclave.tools.settings.yaml_tree import read_yaml_text
 from conclave.tools.terminal.shell_words import as_argument, shell_word
 from conclave.transport.text_file import BadText, read_text
+from conclave.transport.yaml_tree import read_yaml_text
 
 SCHEMA: Final = "conclave/drill.v1"
 CONDITIONS: Final = frozenset({"healthy", "ready", "leader", "no-leader", "converged", "down"})

@@ -16,8 +16,8 @@ from pathlib import Path
 from conclave.cluster.model.errors import ClusterError
 from conclave.tools.scenario.errors import BadDrill
 from conclave.tools.scenario.plan.yaml_value import YamlValue, open_tree
-from conclave.tools.settings.yaml_tree import read_yaml_text
 from conclave.transport.text_file import BadText
+from conclave.transport.yaml_tree import read_yaml_text
 
 Locate = Callable[[str], str]
 """Returns `file:line: ` for the path of a value; "" = it is not in a file."""

@@ -10,8 +10,8 @@ from typing import Any
 import yaml
 
 from conclave.tools.scenario.plan.toml_lines import ValuePath, value_lines
-from conclave.tools.settings.yaml_tree import DEPTH_MAX, BadYaml
 from conclave.transport.text_file import DEEP_KEY
+from conclave.transport.yaml_tree import DEPTH_MAX, BadYaml
 
 LINE = re.compile(r"at line (\d+)")
 """The position in an error of `tomllib`: `Invalid value (at line 3, column 7)`."""

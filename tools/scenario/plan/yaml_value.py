@@ -18,7 +18,7 @@ from conclave.tools.scenario.errors import BadDrill
 from conclave.tools.scenario.plan.toml_tree import parse_toml
 from conclave.tools.scenario.plan.variable import VARIABLE, fill
 from conclave.tools.scenario.secret.hiding import hide_variables
-from conclave.tools.settings.yaml_tree import BadYaml, line_of, parse_yaml
+from conclave.transport.yaml_tree import BadYaml, line_of, parse_yaml
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,8 +10,8 @@ from tempfile import TemporaryDirectory
 
 import pytest
 
+from conclave.node.flags.errors import Refused
 from conclave.tools.etcd.data_directory import DataDirectory
-from conclave.tools.etcd.errors import Refused
 from conclave.tools.etcd.identity import InitialMember
 from conclave.tools.etcd.procedures.convert import main
 from conclave.tools.etcd.procedures.etcd_data import EtcdData, Membership

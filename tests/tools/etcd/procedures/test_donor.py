@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 
 from conclave.cluster.engine.stores.etcd_log import Log
+from conclave.node.flags.errors import Refused
 from conclave.node.machine import wire
 from conclave.node.proto import kv, rpc
 from conclave.node.storage.snapshot_file import SnapshotFile, write_snapshot
-from conclave.tools.etcd.errors import Refused
 from conclave.tools.etcd.procedures.donor import Source, choose
 from conclave.tools.etcd.procedures.etcd_data import EtcdData
 

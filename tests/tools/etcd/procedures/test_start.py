@@ -13,6 +13,10 @@ from typing import Any
 
 import pytest
 
+from conclave.node.flags.errors import Refused
+from conclave.node.flags.flag import read
+from conclave.node.flags.flag_table import FLAGS
+from conclave.node.flags.url import read_members
 from conclave.node.machine.record import CURRENT
 from conclave.node.storage.salvage import Salvaged
 from conclave.node.storage.snapshot_file import write_snapshot
@@ -21,15 +25,11 @@ from conclave.store.boot import open_store
 from conclave.store.config import OFFLINE
 from conclave.store.overlay import StateView
 from conclave.tools.etcd.data_directory import DataDirectory
-from conclave.tools.etcd.errors import Refused
-from conclave.tools.etcd.flag import read
-from conclave.tools.etcd.flag_table import FLAGS
 from conclave.tools.etcd.identity import new_cluster
 from conclave.tools.etcd.journal import Journal
 from conclave.tools.etcd.procedures.etcd_data import EtcdData
 from conclave.tools.etcd.procedures.start import run_procedures
 from conclave.tools.etcd.settings import build_settings
-from conclave.tools.etcd.url import read_members
 from tests.node.storage.test_snapshot_file import version
 from tests.support.etcdutl import etcdutl
 from tests.support.small_disk import leave_free, run_on_small_disk

@@ -10,11 +10,11 @@ Source: etcd server/etcdmain/help.go, server/embed/config.go (AddFlags).
 from __future__ import annotations
 
 from conclave.duration import write_duration
+from conclave.node.flags.flag import Flag, Use, ValueType
 from conclave.node.options.settings import LOOPBACK, SETTINGS, EtcdSettings, flag_of
-from conclave.tools.etcd.flag import Flag, Kind, Use
 
-TEXT, SWITCH, COUNT, NUMBER = Kind.TEXT, Kind.SWITCH, Kind.COUNT, Kind.NUMBER
-SPAN, URLS = Kind.SPAN, Kind.URLS
+TEXT, SWITCH, COUNT, NUMBER = ValueType.TEXT, ValueType.SWITCH, ValueType.COUNT, ValueType.NUMBER
+SPAN, URLS = ValueType.SPAN, ValueType.URLS
 LEVELDB = "data is stored in LevelDB, and every write is synced"
 ALWAYS = "always enabled"
 ZEROMQ = "members use ZeroMQ, which keeps idle connections open"
@@ -39,15 +39,15 @@ def _setting(name: str) -> Flag:
     return Flag(name, kind, str(default), text)
 
 
-def _idle(reason: str, *flags: tuple[str, Kind, str]) -> tuple[Flag, ...]:
+def _idle(reason: str, *flags: tuple[str, ValueType, str]) -> tuple[Flag, ...]:
     return tuple(Flag(name, kind, default, reason, Use.IDLE) for name, kind, default in flags)
 
 
-def _gone(reason: str, *flags: tuple[str, Kind, str]) -> tuple[Flag, ...]:
+def _gone(reason: str, *flags: tuple[str, ValueType, str]) -> tuple[Flag, ...]:
     return tuple(Flag(name, kind, default, reason, Use.GONE) for name, kind, default in flags)
 
 
-def _refused(reason: str, *flags: tuple[str, Kind, str]) -> tuple[Flag, ...]:
+def _refused(reason: str, *flags: tuple[str, ValueType, str]) -> tuple[Flag, ...]:
     return tuple(Flag(name, kind, default, reason, Use.REFUSED) for name, kind, default in flags)
 
 
@@ -97,7 +97,7 @@ SECTIONS: dict[str, tuple[Flag, ...]] = {
             ("socket-reuse-port", SWITCH, "false"),
             ("socket-reuse-address", SWITCH, "false"),
         ),
-        *_idle("feature gates are not configurable", ("feature-gates", Kind.GATES, "")),
+        *_idle("feature gates are not configurable", ("feature-gates", ValueType.GATES, "")),
         *_idle(ZEROMQ, ("raft-read-timeout", SPAN, "5s"), ("raft-write-timeout", SPAN, "5s")),
     ),
     "Clustering": (
@@ -115,7 +115,7 @@ SECTIONS: dict[str, tuple[Flag, ...]] = {
         ),
         Flag(
             "initial-cluster-state",
-            Kind.STATE,
+            ValueType.STATE,
             "new",
             "Initial cluster state: 'new', or 'existing' to join a running cluster.",
         ),
@@ -361,7 +361,7 @@ SECTIONS: dict[str, tuple[Flag, ...]] = {
         *_gone(
             "etcd ignores it as well",
             *(
-                (name, Kind.LOOSE, "")
+                (name, ValueType.LOOSE, "")
                 for name in (
                     "cluster-active-size",
                     "cluster-remove-delay",

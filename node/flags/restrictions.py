@@ -11,9 +11,8 @@ import re
 from collections.abc import Collection, Mapping, Sequence
 from typing import Final
 
-from conclave.spelling import meant, parts_of
-from conclave.tools.etcd.errors import Refused
-from conclave.tools.etcd.flag import (
+from conclave.node.flags.errors import Refused
+from conclave.node.flags.flag import (
     PREFIX,
     ParsedFlags,
     flags_by_variable,
@@ -21,7 +20,8 @@ from conclave.tools.etcd.flag import (
     read_command_line,
     variable_of,
 )
-from conclave.tools.etcd.flag_table import FLAGS
+from conclave.node.flags.flag_table import FLAGS
+from conclave.spelling import meant, parts_of
 
 CLIENT_RULES: Final = ("client-cert-allowed-cn", "client-cert-allowed-hostname", "client-crl-file")
 PEER_RULES: Final = ("peer-cert-allowed-cn", "peer-cert-allowed-hostname", "peer-crl-file")

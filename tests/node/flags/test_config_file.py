@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import pytest
 
-from conclave.tools.etcd.config_file import words_of
-from conclave.tools.etcd.errors import Refused, UsageError
-from conclave.tools.etcd.flag import Kind, read
-from conclave.tools.etcd.flag_table import FLAGS
-from conclave.tools.etcd.former_names import FORMER_NAMES
+from conclave.node.flags.config_file import words_of
+from conclave.node.flags.errors import Refused, UsageError
+from conclave.node.flags.flag import ValueType, read
+from conclave.node.flags.flag_table import FLAGS
+from conclave.node.flags.former_names import FORMER_NAMES
+from conclave.node.flags.url import texts
 from conclave.tools.etcd.settings import Settings, adjustments, build_settings
-from conclave.tools.etcd.url import texts
 from tests.support.saved_text import SAVED_YAML
 
 SAMPLE = """
@@ -59,7 +59,7 @@ def test_file_is_read_as_flags_are() -> None:
     assert ("unknown setting", {"flag": "something-new", "value": "7"}) in parsed.warnings
 
 
-SPANS = {flag.name: flag.name for flag in FLAGS.values() if flag.kind is Kind.SPAN}
+SPANS = {flag.name: flag.name for flag in FLAGS.values() if flag.kind is ValueType.SPAN}
 FORMER_SPANS = {former: name for former, name in FORMER_NAMES.items() if name in SPANS}
 
 
@@ -116,7 +116,7 @@ WITHOUT_DEFAULT = ("name", "initial-cluster", "initial-cluster-token")
 EMPTY = "\n".join(
     f"{name}: ''"
     for name, flag in FLAGS.items()
-    if flag.kind is not Kind.SWITCH and name not in WITHOUT_DEFAULT
+    if flag.kind is not ValueType.SWITCH and name not in WITHOUT_DEFAULT
 )
 LISTENS = "listen-client-urls: http://127.0.0.1:1\n"
 REVISION = "auto-compaction-mode: revision\nauto-compaction-retention: "

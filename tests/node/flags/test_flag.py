@@ -8,19 +8,19 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from conclave.tools.etcd.errors import Refused, UsageError
-from conclave.tools.etcd.flag import (
-    Kind,
+from conclave.node.flags.errors import Refused, UsageError
+from conclave.node.flags.flag import (
     ParsedFlags,
     Use,
+    ValueType,
     file_of,
     read,
     read_count,
     read_duration,
     read_number,
 )
-from conclave.tools.etcd.flag_table import FLAGS, help_lines
-from conclave.tools.etcd.url import read_url, texts
+from conclave.node.flags.flag_table import FLAGS, help_lines
+from conclave.node.flags.url import read_url, texts
 
 
 def parse(*arguments: str, **environment: str) -> ParsedFlags:
@@ -212,7 +212,7 @@ def test_every_flag_is_taken_at_its_default_in_silence(flag: object) -> None:
     parsed = parse(f"--{each.name}={each.default}") if each.name != "version" else parse()
 
     assert parsed.warnings == []
-    assert (each.kind is Kind.SWITCH) == (each.default in ("true", "false"))
+    assert (each.kind is ValueType.SWITCH) == (each.default in ("true", "false"))
 
 
 def test_help_lists_every_flag_and_names_unserved_ones() -> None:

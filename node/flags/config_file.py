@@ -24,13 +24,13 @@ from typing import Any, Final
 
 import yaml
 
+from conclave.node.flags.errors import Refused
+from conclave.node.flags.flag import ValueType, current_name
+from conclave.node.flags.flag_table import FLAGS, SECTIONS
+from conclave.node.flags.restrictions import RESTRICTIONS, WORDS, misspelt, unknown
 from conclave.spelling import meant
-from conclave.tools.etcd.errors import Refused
-from conclave.tools.etcd.flag import Kind, current_name
-from conclave.tools.etcd.flag_table import FLAGS, SECTIONS
-from conclave.tools.etcd.restrictions import RESTRICTIONS, WORDS, misspelt, unknown
-from conclave.tools.settings.yaml_tree import BadYaml, parse_yaml, yaml_text
 from conclave.transport.text_file import BadText
+from conclave.transport.yaml_tree import BadYaml, parse_yaml, yaml_text
 
 _SECTIONS: Final = {"client-transport-security": "", "peer-transport-security": "peer-"}
 """Section → prefix of its flags."""
@@ -51,7 +51,7 @@ _OF_SECURITY: Final = frozenset(flag.name for flag in SECTIONS["Security"])
 _NOT_SETTINGS: Final = frozenset({"help", "h", *(flag.name for flag in SECTIONS["Program"])})
 _NO_DEFAULT_IF_EMPTY: Final = ("name", "initial-cluster", "initial-cluster-token")
 """They identify the member. With their defaults, it could found another cluster."""
-_NUMBERS: Final = (Kind.COUNT, Kind.NUMBER, Kind.SPAN)
+_NUMBERS: Final = (ValueType.COUNT, ValueType.NUMBER, ValueType.SPAN)
 _EXPONENT: Final = re.compile(r"\d{1,20}(\.\d*)?[eE]\+?\d{1,2}")
 _LETTERS: Final = {"y": True, "Y": True, "n": False, "N": False}
 """Numbers such as 8e9, and these booleans, are text for PyYAML."""
@@ -66,8 +66,13 @@ class _Constructor(yaml.constructor.SafeConstructor):
     )
 
 
-def words_of(content: str | bytes, path: str = "the configuration file") -> list[str]:
+def words_of(
+    content: str | bytes, path: str = "the configuration file", *, guards_access: bool = True
+) -> list[str]:
     """Return the flags of a configuration file; `path` is used in messages.
+
+    Args:
+        guards_access: refuse a restriction that etcd would ignore. False = read as etcd does.
 
     Raises:
         Refused: the file is invalid.
@@ -76,21 +81,21 @@ def words_of(content: str | bytes, path: str = "the configuration file") -> list
         text = content if isinstance(content, str) else yaml_text(content, path)
     except BadText as error:
         raise Refused(error.message, error.hint) from error
-    document = _document(text, path)
+    document = _document(text, path, guards_access)
     texts: dict[str, str] = {}
-    for name, value in _flags(document, path):
+    for name, value in _flags(document, path, guards_access):
         if name in _NOT_SETTINGS or (value == "" and _has_default_if_empty(name)):
             continue
         text = _text(name, value)
-        if name in RESTRICTIONS:
+        if guards_access and name in RESTRICTIONS:
             _check_restriction(name, value, path, differs=texts.get(name, text) != text)
         texts[name] = text
     return [f"--{name}={text}" for name, text in texts.items()]
 
 
-def _document(text: str, path: str) -> dict[Any, Any]:
+def _document(text: str, path: str, guards_access: bool) -> dict[Any, Any]:
     try:
-        root = parse_yaml(_first_document(_without_inner_tabs(text)))
+        root = parse_yaml(_first_document(_without_inner_tabs(text), guards_access))
         document = _Constructor().construct_document(root) if root else None
     except BadYaml as error:
         raise Refused(f"{path}:{error.line}: {error.problem}") from error
@@ -109,12 +114,13 @@ def _without_inner_tabs(text: str) -> str:
     return re.sub(r"\S.*", lambda line: line[0].replace("\t", " "), text)
 
 
-def _first_document(text: str) -> str:
+def _first_document(text: str, guards_access: bool) -> str:
     """etcd reads no further. `parse_yaml` reports the errors, and limits the depth."""
     with suppress(yaml.YAMLError):
         for event in yaml.parse(text if "\n---" in text else "", Loader=yaml.SafeLoader):
             if isinstance(event, yaml.DocumentEndEvent) and event.end_mark is not None:
-                _check_ignored(text[event.end_mark.index :])
+                if guards_access:
+                    _check_ignored(text[event.end_mark.index :])
                 return text[: event.end_mark.index]
     return text
 
@@ -132,24 +138,28 @@ def _check_ignored(rest: str) -> None:
 def _has_default_if_empty(name: str) -> bool:
     """An empty switch is an error, as in etcd, because it may have been meant to be on."""
     flag = FLAGS.get(current_name(name))
-    return flag is not None and flag.kind is not Kind.SWITCH and name not in _NO_DEFAULT_IF_EMPTY
+    return (
+        flag is not None and flag.kind is not ValueType.SWITCH and name not in _NO_DEFAULT_IF_EMPTY
+    )
 
 
-def _flags(document: dict[Any, Any], path: str) -> Iterator[tuple[str, Any]]:
+def _flags(document: dict[Any, Any], path: str, guards_access: bool) -> Iterator[tuple[str, Any]]:
     """Yield all flags with their values, including those in sections."""
     for name, value in _entries(document):
         if name in _SECTIONS:
-            yield from _section_flags(name, value, path)
+            yield from _section_flags(name, value, path, guards_access)
             continue
         if name == "discovery-config" and isinstance(value, dict):
             yield "discovery-token", dict(_entries(value)).get("token", "")
             continue
-        if current_name(name) not in FLAGS and value not in ("", []):
+        if guards_access and current_name(name) not in FLAGS and value not in ("", []):
             _check_unknown(name, value, path)
         yield name, value
 
 
-def _section_flags(section: str, content: Any, path: str) -> Iterator[tuple[str, Any]]:
+def _section_flags(
+    section: str, content: Any, path: str, guards_access: bool
+) -> Iterator[tuple[str, Any]]:
     if not isinstance(content, dict):
         raise Refused(
             f"{path}: {section} must be a YAML mapping", f"{section}: {{cert-file: FILE}}"
@@ -159,7 +169,8 @@ def _section_flags(section: str, content: Any, path: str) -> Iterator[tuple[str,
         flag = _ELSEWHERE.get(flag, flag)
         if flag in _OF_SECURITY:
             yield flag, value
-        elif value and key not in _KEYS:  # the remaining key skips a check that only peers undergo
+        # The remaining one of `_KEYS` skips a check that only peers undergo.
+        elif guards_access and value and key not in _KEYS:
             raise unknown(f"{path}: unknown key {section}.{key}", meant(key, _KEYS))
 
 
@@ -196,8 +207,8 @@ def _check_restriction(name: str, value: Any, path: str, *, differs: bool) -> No
 def _text(name: str, value: Any) -> str:
     """Return a value as text. Durations are nanoseconds in the file."""
     flag = FLAGS.get(current_name(name))
-    kind = flag.kind if flag else Kind.TEXT
-    if isinstance(value, str) and kind is Kind.SWITCH:
+    kind = flag.kind if flag else ValueType.TEXT
+    if isinstance(value, str) and kind is ValueType.SWITCH:
         value = _LETTERS.get(value, value)
     elif isinstance(value, str) and kind in _NUMBERS and _EXPONENT.fullmatch(value):
         value = float(value)
@@ -209,4 +220,4 @@ def _text(name: str, value: Any) -> str:
         return ",".join("" if item is None else str(item) for item in value)
     if isinstance(value, float) and value.is_integer():
         value = int(value)
-    return f"{value}ns" if kind is Kind.SPAN and isinstance(value, int) else str(value)
+    return f"{value}ns" if kind is ValueType.SPAN and isinstance(value, int) else str(value)

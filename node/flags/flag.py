@@ -1,4 +1,4 @@
-"""Parses the command line and the environment of `conclave-etcd` as etcd does. Pure.
+"""Parses the command line and the environment of a member as etcd does. Pure.
 
 It accepts one dash or two, and `-name=value` or `-name value`. A boolean flag (*switch*) takes a
 value only after `=`. A flag may come from the environment instead (ETCD_NAME for --name). As in
@@ -18,11 +18,11 @@ from dataclasses import dataclass, field
 from enum import Enum, auto
 
 from conclave.duration import go_duration
+from conclave.node.flags.errors import Refused, UsageError
+from conclave.node.flags.former_names import FORMER_NAMES
+from conclave.node.flags.url import Url, read_urls
 from conclave.node.release import FEATURES
 from conclave.spelling import meant
-from conclave.tools.etcd.errors import Refused, UsageError
-from conclave.tools.etcd.former_names import FORMER_NAMES
-from conclave.tools.etcd.url import Url, read_urls
 
 Value = str | bool | int | float | tuple[Url, ...]
 PREFIX = "ETCD_"
@@ -38,7 +38,7 @@ SECRET = re.compile("PASS|PWD|SECRET|TOKEN")
 """Variables of clients whose values the log must not show."""
 
 
-class Kind(Enum):
+class ValueType(Enum):
     """The type of a flag's value."""
 
     TEXT = auto()
@@ -75,7 +75,7 @@ class Flag:
     """One flag of etcd."""
 
     name: str
-    kind: Kind
+    kind: ValueType
     default: str
     help: str
     """What the flag does, or why conclave does not support it."""
@@ -92,7 +92,7 @@ class ParsedFlags:
     """Messages for the log, each with its structured fields."""
     help_wanted: bool = False
     lenient: bool = False
-    """The flags are those of a configuration file, which etcd checks less strictly."""
+    """Unknown flags are passed over, as etcd does with the keys of a configuration file."""
 
     def text(self, name: str) -> str:
         """Return the value of a text flag."""
@@ -193,7 +193,8 @@ def _read_words(arguments: list[str], flags: Mapping[str, Flag], parsed: ParsedF
             else:
                 raise UsageError(f"flag provided but not defined: -{name}{_hint(name, flags)}")
             continue
-        raise Refused(f'"{word}" is not a valid flag', HELP)
+        if not parsed.lenient:  # else it is the value of an unknown flag
+            raise Refused(f'"{word}" is not a valid flag', HELP)
 
 
 def _hint(name: str, flags: Mapping[str, Flag]) -> str:
@@ -203,7 +204,7 @@ def _hint(name: str, flags: Mapping[str, Flag]) -> str:
 
 def _read_flag(flag: Flag, value: str | None, arguments: list[str], parsed: ParsedFlags) -> None:
     """Parse the value of a flag. If it is None, it is the next argument, except for switches."""
-    switch = flag.kind in (Kind.SWITCH, Kind.LOOSE)
+    switch = flag.kind in (ValueType.SWITCH, ValueType.LOOSE)
     if value is None:
         if not switch and not arguments:
             raise UsageError(f"flag needs an argument: -{flag.name}")
@@ -285,7 +286,7 @@ def _note_unserved(flag: Flag, parsed: ParsedFlags) -> None:
 
 def _value(flag: Flag, text: str) -> Value:
     """Raises ValueError with Go's text."""
-    if flag.kind is Kind.URLS and not text:
+    if flag.kind is ValueType.URLS and not text:
         return ()
     return READERS[flag.kind](text)
 
@@ -345,14 +346,14 @@ def read_gates(text: str) -> str:
     return ",".join(changed)
 
 
-READERS: Mapping[Kind, Callable[[str], Value]] = {
-    Kind.TEXT: str,
-    Kind.SWITCH: read_switch,
-    Kind.COUNT: read_count,
-    Kind.NUMBER: read_number,
-    Kind.SPAN: read_duration,
-    Kind.URLS: read_urls,
-    Kind.STATE: read_state,
-    Kind.GATES: read_gates,
-    Kind.LOOSE: str,
+READERS: Mapping[ValueType, Callable[[str], Value]] = {
+    ValueType.TEXT: str,
+    ValueType.SWITCH: read_switch,
+    ValueType.COUNT: read_count,
+    ValueType.NUMBER: read_number,
+    ValueType.SPAN: read_duration,
+    ValueType.URLS: read_urls,
+    ValueType.STATE: read_state,
+    ValueType.GATES: read_gates,
+    ValueType.LOOSE: str,
 }

@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from conclave.tools.etcd.config_file import words_of
-from conclave.tools.etcd.errors import Refused
-from conclave.tools.etcd.flag import ParsedFlags, read
-from conclave.tools.etcd.flag_table import FLAGS
+from conclave.node.flags.config_file import words_of
+from conclave.node.flags.errors import Refused
+from conclave.node.flags.flag import ParsedFlags, read
+from conclave.node.flags.flag_table import FLAGS
 from conclave.tools.etcd.program import EXIT_FAILED, run
 from conclave.tools.etcd.settings import Settings, build_settings
 
