@@ -12,6 +12,7 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
 from conclave.cluster.client.permission import client_for
+from conclave.cluster.model.capabilities import capabilities_of
 from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.model.errors import (
     USER_NAME_EMPTY,
@@ -92,7 +93,7 @@ def serving_endpoints(status: StatusDocument) -> list[str]:
     Raises:
         Degraded: no voter runs.
     """
-    if "connection" in status:  # an advertised URL may lead to another cluster
+    if capabilities_of(status).follows_members:  # an advertised URL may lead to another cluster
         return serving_first(status, endpoints_of(status))
     voters = [
         node for node in status["nodes"] if node["state"] == "running" and node["role"] != "learner"

@@ -17,9 +17,10 @@ from typing import Any, Final
 
 import msgspec
 
+from conclave.cluster.model.capabilities import capabilities_of
 from conclave.cluster.model.document import StatusDocument, TargetDocument, TlsDocument
 from conclave.cluster.model.errors import Degraded, Unsafe
-from conclave.cluster.model.external import check_not_connected, is_observed, only_observed
+from conclave.cluster.model.external import check_may_disturb, only_observed
 from conclave.node.client.etcd_client import EtcdClient
 from conclave.node.machine.interval import prefix_end, prefix_range
 from conclave.node.proto import election, lock, rpc
@@ -263,7 +264,7 @@ def client_for(
     """
     if status is not None and not endpoints:
         raise Degraded("no member responds", hint="conclave health")
-    if status is not None and is_observed(status):
+    if status is not None and not capabilities_of(status).maintains:
         return ObservingClient(status["cluster"], endpoints, **options)
     target = None if status is None else status.get("target")
     if target is None:
@@ -278,8 +279,13 @@ def check_owned(status: StatusDocument | None, what: str) -> None:
         Unsafe: it is a target.
         BadRequest: it is a connected cluster.
     """
-    check_not_connected(status, what)
-    if status is not None and "target" in status:
+    check_may_disturb(status, what)
+    check_unconfined(status, what)
+
+
+def check_unconfined(status: StatusDocument | None, what: str) -> None:
+    """Raise `Unsafe` if only the keys that the user has agreed to may change, as on a target."""
+    if status is not None and capabilities_of(status).needs_consent:
         raise Unsafe(
             f"{what} is not allowed on a target: its keys are shared with other clients",
             hint=f"on a target, write and delete only keys under {OWN_KEYS.decode()}",

@@ -705,7 +705,6 @@ class Daemon:
             token=self._token,
             metrics_endpoints=described_in(config).metrics_endpoints if config.target else (),
             name=config.name,
-            is_external=bool(config.target),
         )
 
     def _job_access(self) -> JobAccess:

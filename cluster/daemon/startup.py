@@ -253,7 +253,8 @@ class Startup:
         text = ", ".join(f"{name} exited ({reason})" for name, reason in reasons.items())
         hints = [node.exit_cause.relaunch or f"conclave logs {node.name}" for node in failed]
         config = self._supervisor.config
-        if hints and config.engine == "etcd" and not config.target:  # no exit code tells that
+        # No exit code of a real etcd tells that its data is corrupt.
+        if hints and config.engine == "etcd" and config.capabilities.runs_members:
             hints[0] += "; if its data is corrupt: conclave recover"
         needed = self._supervisor.nodes.quorum_needed
         return StartFailed(

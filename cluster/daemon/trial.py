@@ -61,7 +61,8 @@ class Trial:
             etcd_path=config.etcd_path if config.seed_path else "",  # its release makes the stores
         )
         settings = changes_back(config, usual)
-        if (settings or config.seed_path) and not (config.ephemeral or config.target):
+        keeps_stores = config.capabilities.runs_members and not config.ephemeral
+        if (settings or config.seed_path) and keeps_stores:
             self._fallback, self._is_first = Fallback(settings, []), True
 
     def save(self, config: ClusterConfig, identity: Identity) -> None:

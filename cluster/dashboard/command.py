@@ -155,7 +155,7 @@ class DashboardCommand:
     def _reveals_password(self, body: bytes) -> bool:
         with suppress(BadRequest):  # the management API refuses it
             is_token = decode(body, Envelope, "the request").method == "token"
-            return is_token and self._supervisor.config.is_connected
+            return is_token and self._supervisor.config.capabilities.login_per_command
         return False
 
     def _endpoint(self) -> str:
@@ -165,8 +165,8 @@ class DashboardCommand:
         first = [node for node in serving if node.name == leader] or serving
         if not first:
             return ""
-        is_connected = self._supervisor.config.is_connected
-        return first[0].direct_endpoint if is_connected else first[0].endpoint
+        is_direct = self._supervisor.config.capabilities.follows_members
+        return first[0].direct_endpoint if is_direct else first[0].endpoint
 
     def _context(self) -> SSLContext | None:
         from conclave.transport.tls.context import client_context

@@ -54,14 +54,14 @@ def _exited(seen: Signals, member: Member) -> Finding:
         summary="it is down" if is_down else "it was down",
         text=f"Its process ended with {ending}."
         if ending
-        else "Its port was closed, and its peers did not hear it. How it ended is not known."
-        if measured.is_external
-        else "Its process does not run.",
+        else "Its process does not run."
+        if measured.runs_members
+        else "Its port was closed, and its peers did not hear it. How it ended is not known.",
         evidence={"down_s": _seconds(member, "down")},
         details={"kind": "exited", **({"exit": ending} if ending else {})},
-        next=f"read the log of {name} on its machine"
-        if measured.is_external
-        else command(measured, f"logs {name}"),
+        next=command(measured, f"logs {name}")
+        if measured.runs_members
+        else f"read the log of {name} on its machine",
         weight_ms=OUTAGE_MS,
     )
 
@@ -101,9 +101,9 @@ def _starting(seen: Signals, member: Member) -> Finding:
         text=f"It is a member, but did not serve for {format_measured(1e3 * member.seconds)}.",
         evidence={"down_s": member.seconds},
         details={"kind": "starting"},
-        next=f"start {name}, or read its log. If it was added by mistake: etcdctl member remove"
-        if measured.is_external
-        else own_step,
+        next=own_step
+        if measured.runs_members
+        else f"start {name}, or read its log. If it was added by mistake: etcdctl member remove",
         weight_ms=OUTAGE_MS / 2,
     )
 

@@ -182,8 +182,8 @@ class Measurements(Struct, kw_only=True):
 
     cluster: str = ""
     """The name for the commands in next steps; "" = the cluster has only endpoints."""
-    is_external: bool = False
-    """conclave does not run the members."""
+    runs_members: bool = True
+    """The supervisor has the members' logs and exit codes, and knows their metrics' ports."""
     samples: list[Sample]
     is_past: bool = False
     """The last sample does not show the present, so a member that it lacks may be back."""

@@ -52,7 +52,7 @@ def not_seen(seen: Signals, findings: Sequence[Finding]) -> Iterator[str]:
         yield f"{listed(hidden)}: the peers hear it, but the observer needs an endpoint of its own"
     probed = [each for each in seen.running if each.has_responded]
     if blind := [e.name for e in probed if not any(sample.quota_bytes for sample in e.samples)]:
-        advice = "; see --metrics-endpoints" * seen.measured.is_external
+        advice = "" if seen.measured.runs_members else "; see --metrics-endpoints"
         yield f"the load and the database of {listed(blind)}: there were no metrics{advice}"
     well = [e for e in probed if not found_at(findings, e.name, *EXPLANATIONS, "undecided")]
     if uneven := [each.name for each in well if _has_uneven_link(each) and not each.processes]:

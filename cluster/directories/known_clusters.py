@@ -27,6 +27,7 @@ from conclave.cluster.host.places import (
     runtime_root,
     spare_location_file,
 )
+from conclave.cluster.model.capabilities import Capabilities, capabilities_in
 from conclave.cluster.model.errors import Held
 
 WIPED = "cluster.wiped"
@@ -190,34 +191,30 @@ def belongs_to(directory: Path, name: str) -> bool:
         return True  # unreadable: assume that it does
 
 
-def is_target(known: KnownCluster) -> bool:
-    """Whether it is an external etcd: a connected cluster, or the target of a drill."""
-    return _is_set(known, "target")
-
-
-def is_connected(known: KnownCluster) -> bool:
-    """Whether it is an external etcd that `conclave connect` has named."""
-    return is_target(known) and not is_ephemeral(known)
+def stored_capabilities(known: KnownCluster) -> Capabilities:
+    """The capabilities of a cluster, whether it runs or not. Without readable settings, they are
+    those of a new local cluster."""
+    return capabilities_in(str(_setting(known, "target") or ""), ephemeral=is_ephemeral(known))
 
 
 def is_ephemeral(known: KnownCluster) -> bool:
     """Whether the data is deleted when the cluster stops."""
-    return _is_set(known, "ephemeral")
+    return bool(_setting(known, "ephemeral"))
 
 
 def is_temporary(known: KnownCluster) -> bool:
     """Whether a program has started the cluster for itself, as `conclave run`, a test or a drill
     does. `Cluster.up` may use any name, but only it turns syncs off."""
     if not re.fullmatch(TEMPORARY_NAME, known.name):
-        return _is_set(known, "unsafe_no_fsync")
+        return bool(_setting(known, "unsafe_no_fsync"))
     return is_ephemeral(known) or ephemeral_directory(known.name) is not None  # it may be starting
 
 
-def _is_set(known: KnownCluster, setting: str) -> bool:
+def _setting(known: KnownCluster, name: str) -> object:
     try:
-        return bool(read_json(known.directory / "cluster.json")["config"][setting])
+        return read_json(known.directory / "cluster.json")["config"][name]
     except (OSError, ValueError, KeyError, TypeError):
-        return False
+        return None
 
 
 def holder(path: Path) -> int | None:

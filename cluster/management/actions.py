@@ -12,6 +12,7 @@ from typing import Final
 from conclave.cluster.management.commands import Commands
 from conclave.cluster.management.fault_commands import FaultCommands
 from conclave.cluster.management.params import Slow
+from conclave.cluster.model.capabilities import capabilities_of
 from conclave.cluster.model.document import CLIENT, ActionsDocument, Refusal, StatusDocument
 from conclave.cluster.model.errors import ClusterError
 from conclave.cluster.model.external import check_may_drill, check_may_write
@@ -80,7 +81,7 @@ class Actions:
             )
         else:
             found.pop("transfer", None)
-        if "connection" in status:  # these need a plan or `--rolling`, so more than a click
+        if capabilities_of(status).plans_changes:  # a plan or `--rolling` is more than a click
             found.pop("restart", None)
             found.pop("start", None)
         for name, example in SLOW.items():

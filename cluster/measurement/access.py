@@ -16,7 +16,6 @@ class Access:
     metrics_endpoints: tuple[str, ...] = ()
     name: str = ""
     """The name of the cluster; "" = it has only endpoints."""
-    is_external: bool = False
     endpoint_errors: tuple[str, ...] = ()
     lacks_login: bool = False
     """Both as in `Measurements`."""

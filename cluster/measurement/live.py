@@ -56,7 +56,7 @@ async def diagnose_live(
         )
     measured = Measurements(
         cluster=access.name,
-        is_external=access.is_external,
+        runs_members=supervisor.config.capabilities.runs_members,
         samples=samples,
         reasons=lasting([each["reasons"] for each in looks]),
         callers=callers,
@@ -97,7 +97,6 @@ def diagnose_external(cluster: ExternalCluster, password: str, seconds: float) -
             cluster.tls,
             found.token,
             cluster.metrics_endpoints,
-            is_external=True,
             endpoint_errors=tuple(route.problem for route in failed),
             lacks_login=any(isinstance(route.error, NeedsUser) for route in failed),
         )

@@ -28,9 +28,10 @@ def basic_sample(
 ) -> Sample:
     """A sample that ends now, without any durations of requests or syncs."""
     members, pids = {}, []
+    is_remote = supervisor.config.capabilities.follows_members
     for node in supervisor.nodes:
         codes = {each["code"] for each in health["reasons"] if each["member"] == node.name}
-        page, is_remote = node.page.status(), supervisor.config.is_connected
+        page = node.page.status()
         member = members[node.name] = MemberSample(
             presence=_presence(node, codes, is_remote),
             is_learner=node.learner,

@@ -40,6 +40,7 @@ class ObservedMembers:
         self._supervisor = supervisor
         self._nodes = supervisor.nodes
         self._access = access
+        self._runs_members = supervisor.config.capabilities.runs_members
         self._tls = Tls(access.tls or ClientFiles())
         self._probers: dict[str, Prober] = {}
         self._probing: list[asyncio.Task[None]] = []
@@ -60,7 +61,7 @@ class ObservedMembers:
     async def begin(self) -> None:
         """Take the first metrics, and probe until `close`."""
         await self.read_metrics()
-        if self._access.is_external:
+        if not self._runs_members:
             readers = {node.name: self._reader(node.name) for node in self._nodes}
             addresses = {name: each.place.address for name, each in readers.items() if each}
             ports = {name: (each.host, each.port) for name, each in addresses.items()}
@@ -78,7 +79,7 @@ class ObservedMembers:
         seen = filter(None, map(self._verified_endpoint, self._nodes))
         awaited = {*seen, *self._access.metrics_endpoints}
         # During a defragmentation, etcd may serve its metrics but not its status.
-        silent = (node.endpoint for node in self._nodes if self._access.is_external)
+        silent = (node.endpoint for node in self._nodes if not self._runs_members)
         for endpoint in {*awaited, *filter(None, silent)}:
             if endpoint not in self._reading or self._reading[endpoint].done():
                 self._reading[endpoint] = asyncio.create_task(self._read(endpoint))
@@ -148,13 +149,13 @@ class ObservedMembers:
 
     def settings(self, own: Mapping[str, Any]) -> dict[str, Any]:
         """The supervisor's settings. An external etcd reports only its quota."""
-        if not self._access.is_external:
+        if self._runs_members:
             return dict(own)
         quotas = [each.quota_bytes for each in self._readings.values()]
         return {"quota-backend-bytes": min(quotas)} if quotas else {}
 
     def _verified_endpoint(self, node: Node) -> str:
-        if not self._access.is_external:
+        if self._runs_members:
             return node.direct_endpoint
         if node.state is State.RUNNING and not node.hidden_endpoint:
             self._verified[node.name] = node.endpoint

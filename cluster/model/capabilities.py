@@ -31,10 +31,10 @@ class Capabilities(NamedTuple):
     """Commands may also overwrite any key, replace members, and replace their stores."""
     follows_members: bool = False
     """Others may add, move or restart a member at any time, and only polls tell that. Clients use
-    the members' own URLs, at which another cluster may respond."""
+    the members' own URLs, at which another cluster may respond. The supervisor's start and end do
+    not affect the members."""
     plans_changes: bool = False
-    """A change of a member runs commands on another machine, so the user agrees to a plan first.
-    Without such a plan, the members outlive the supervisor and its directory."""
+    """A change of a member runs commands on another machine, so the user agrees to a plan first."""
     login_per_command: bool = False
     """The supervisor has an etcd user with a password. A command may bring another login, which
     is valid only for that command."""

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Final
 
-from conclave.cluster.model.capabilities import Capabilities
+from conclave.cluster.model.capabilities import Capabilities, capabilities_of
 from conclave.cluster.model.errors import BadRequest, Degraded, Unsafe
 from conclave.cluster.model.node_choice import without_objected
 
@@ -73,9 +73,29 @@ def only_observed(what: str, cluster: str) -> BadRequest:
     )
 
 
-def is_observed(status: StatusDocument) -> bool:
-    """Whether a cluster is connected only for observation."""
-    return "connection" in status and not status["connection"]["maintenance"]
+def objection_of(status: StatusDocument) -> str:
+    """Why no drill may go on; "" = it may. Only a target has objections."""
+    return status["target"]["objection"] if "target" in status else ""
+
+
+def expected_cluster_id(status: StatusDocument) -> int | None:
+    """The ID that a response must have, because another cluster may take over an endpoint.
+
+    Returns 0 if no member has responded yet, and None if the supervisor guards the endpoints.
+    """
+    return int(status["connection"]["cluster_id"], 16) if "connection" in status else None
+
+
+def certificate_expiry(status: StatusDocument) -> str | None:
+    """When the first certificate in use expires; None = there is none, or it is a drill's."""
+    source = status.get("connection") or status["tls"]
+    return source["not_after"] if source and "target" not in status else None
+
+
+def check_may_maintain(status: StatusDocument, what: str) -> None:
+    """Raise `BadRequest` if a cluster is connected only for observation."""
+    if not capabilities_of(status).maintains:
+        raise only_observed(what, status["cluster"])
 
 
 def check_may_write(status: StatusDocument) -> None:
@@ -85,20 +105,19 @@ def check_may_write(status: StatusDocument) -> None:
         BadRequest: the cluster is connected only for observation.
         Unsafe: it is a target, where only the drill's own keys may be written.
     """
-    if is_observed(status):
-        raise only_observed("a write", status["cluster"])
-    if "target" in status:
+    check_may_maintain(status, "a write")
+    if capabilities_of(status).needs_consent:
         raise Unsafe("the dashboard cannot modify keys on a target: this etcd is shared")
 
 
 def check_may_drill(status: StatusDocument) -> None:
     """Raise `BadRequest` if a drill on a cluster needs a target file."""
-    check_not_connected(status, "a drill without --target")
+    check_may_disturb(status, "a drill without --target")
 
 
 def check_quorum(status: StatusDocument, command: str) -> None:
     """Raise `Degraded` if a connected cluster has no quorum. Its members would only time out."""
-    if "connection" in status and status["state"] != "READY":
+    if capabilities_of(status).follows_members and status["state"] != "READY":
         raise Degraded(f"{command} requires a quorum", hint="conclave health")
 
 
@@ -108,7 +127,7 @@ def known_endpoints(status: StatusDocument) -> list[str]:
     Raises:
         Degraded: a connected cluster has none.
     """
-    if "connection" in status and not status["endpoints"]:
+    if capabilities_of(status).follows_members and not status["endpoints"]:
         raise Degraded(
             f"no member responds, so cluster {status['cluster']!r} has no known endpoint",
             hint=f"conclave health -c {status['cluster']}",
@@ -116,9 +135,9 @@ def known_endpoints(status: StatusDocument) -> list[str]:
     return without_objected(status, status["endpoints"])
 
 
-def check_not_connected(status: StatusDocument | None, what: str) -> None:
-    """Raise `BadRequest` if a cluster is a connected one."""
-    if status is not None and "connection" in status:
+def check_may_disturb(status: StatusDocument | None, what: str) -> None:
+    """Raise `BadRequest` if a cluster permits neither faults nor test loads."""
+    if status is not None and not capabilities_of(status).injects_faults:
         raise refusal(what, status["cluster"])
 
 

@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from conclave.cluster.client.etcd_access import serving_endpoints
-from conclave.cluster.client.permission import check_owned
+from conclave.cluster.client.permission import check_unconfined
+from conclave.cluster.model.capabilities import capabilities_of
 from conclave.cluster.model.document import Alarm, StatusDocument
 from conclave.cluster.model.errors import Conflict
 from conclave.cluster.model.external import check_quorum
@@ -49,8 +50,7 @@ def disarm(access: Access, *, force: bool) -> list[Alarm]:
     """
     status = access.running
     check_quorum(status, "alarm disarm")
-    if "target" in status:
-        check_owned(status, "disarming alarms")
+    check_unconfined(status, "disarming alarms")
     with access.as_owner(serving_endpoints(status)) as client:
         alarms = client.alarms()
         if not force and any(each.alarm == rpc.AlarmType.CORRUPT for each in alarms):
@@ -76,9 +76,8 @@ def _check_space(access: Access) -> None:
         with access.as_owner([node["client"]]) as client:
             size = client.status().dbSize
         if 0 < quota <= size:
-            larger = (
-                "raise etcd's --quota-backend-bytes" if "connection" in status else LARGER_QUOTA
-            )
+            sets_flags = capabilities_of(status).runs_members
+            larger = LARGER_QUOTA if sets_flags else "raise etcd's --quota-backend-bytes"
             raise Conflict(
                 f"the database of {node['name']} still exceeds the quota: {size} of {quota} bytes",
                 hint=f"{FREE_SPACE}; if that is not enough, first delete keys that you do not "

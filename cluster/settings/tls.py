@@ -33,7 +33,7 @@ PUBLIC_FILES = ("ca.crt", "client.crt")
 """Containers with any account can read these if they are mounted. Their folder stays private."""
 
 
-class Kind(Enum):
+class Origin(Enum):
     """Origin of the certificates."""
 
     PLAIN = auto()
@@ -96,11 +96,11 @@ class ClusterTls:
         return self.own or bool(self.cert_file)
 
     @property
-    def kind(self) -> Kind:
+    def origin(self) -> Origin:
         """The origin of the certificates."""
         if self.own:
-            return Kind.OWN
-        return Kind.FILES if self.cert_file else Kind.PLAIN
+            return Origin.OWN
+        return Origin.FILES if self.cert_file else Origin.PLAIN
 
     @classmethod
     def from_document(cls, document: object) -> ClusterTls:

@@ -30,6 +30,7 @@ from conclave.cluster.model.document import (
     ServiceDocument,
     StatusDocument,
 )
+from conclave.cluster.model.external import certificate_expiry
 from conclave.cluster.supervisor.health import STILL_SERVING
 from conclave.cluster.supervisor.status import STATE_WORDS
 from conclave.transport.mesh.traffic import Via
@@ -270,9 +271,8 @@ def _certificates(status: StatusDocument) -> Metric:
         "conclave_certificate_expiry_timestamp_seconds",
         "When the first certificate in use expires, CAs included.",
     )
-    source = status.get("connection") or status["tls"]
-    if source and source["not_after"] and "target" not in status:
-        expiry.add_metric([], datetime.fromisoformat(source["not_after"]).timestamp())
+    if not_after := certificate_expiry(status):
+        expiry.add_metric([], datetime.fromisoformat(not_after).timestamp())
     return expiry
 
 

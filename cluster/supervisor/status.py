@@ -159,7 +159,7 @@ def settings_of(config: ClusterConfig) -> dict[str, int | str]:
     A real etcd has its own defaults, so only the chosen limits are listed for it. The flags of
     a target, a cluster that others run, are not known.
     """
-    if config.target:
+    if not config.capabilities.runs_members:
         return {"leader-loss": config.leader_loss}
     names = list(SETTINGS)
     if config.engine == "etcd":
@@ -330,7 +330,8 @@ def _links(
     links = [document(reading.node.name, link) for reading in readings for link in reading.links]
     leader = supervisor.readiness.leadership.leader
     if supervisor.config.engine == "etcd" and leader is not None:
-        links = _with_reversed_links(leader, links, is_target=bool(supervisor.config.target))
+        is_probed = not supervisor.config.capabilities.runs_members
+        links = _with_reversed_links(leader, links, is_probed=is_probed)
     heartbeats = supervisor.health.heartbeats()
     for link in links:
         found = heartbeats.get((link["from"], link["to"]))
@@ -339,17 +340,17 @@ def _links(
 
 
 def _with_reversed_links(
-    leader: str, links: list[LinkDocument], *, is_target: bool
+    leader: str, links: list[LinkDocument], *, is_probed: bool
 ) -> list[LinkDocument]:
     """Add the links from the leader of real etcds, which are measured at the followers.
 
-    They replace the links that remain from the leader's time as a follower. Only a target's leader
-    has current ones, from etcd's own probes.
+    They replace the links that remain from the leader's time as a follower. If `is_probed`, the
+    leader has current ones, from the probes that an external etcd reports.
     """
     by_ends = {(link["from"], link["to"]): link for link in links}
     for link in links:
         ends = leader, link["from"]
-        if link["to"] == leader and not (is_target and ends in by_ends):
+        if link["to"] == leader and not (is_probed and ends in by_ends):
             by_ends[ends] = {**link, "from": leader, "to": link["from"]}
     return list(by_ends.values())
 

@@ -14,7 +14,7 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 from conclave.cluster.client.client import ClusterClient
-from conclave.cluster.directories.known_clusters import describe, is_connected
+from conclave.cluster.directories.known_clusters import describe, stored_capabilities
 from conclave.cluster.host import exit_message, systemd
 from conclave.cluster.model.document import EVENT_SNAPSHOT
 from conclave.cluster.model.errors import ClusterError, NotRunning
@@ -110,7 +110,7 @@ def show_events(session: Session, client: ClusterClient) -> Mapping[str, Any]:
 def end(session: Session, client: ClusterClient, *, gently: bool) -> None:
     """Stop the cluster, or kill it. It may have ended already."""
     with contextlib.suppress(NotRunning):
-        if is_connected(describe(client.name)):
+        if stored_capabilities(describe(client.name)).follows_members:
             session.note("disconnecting")
             client.down()
         elif gently:

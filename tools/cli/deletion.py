@@ -14,6 +14,7 @@ from conclave.cluster.directories.known_clusters import (
     describe,
     expect_down,
     is_ephemeral,
+    stored_capabilities,
 )
 from conclave.cluster.directories.missing import check_location, missing_directory, older_copy
 from conclave.cluster.directories.removal import deletable_paths, remove
@@ -25,6 +26,11 @@ from conclave.tools.terminal.signals import Terminated
 from conclave.tools.terminal.view.table import printable
 
 FORGOTTEN = "disconnected and forgotten; the etcd is unchanged"
+
+
+def only_disconnects(name: str) -> bool:
+    """Whether the members and their data outlive the supervisor of a cluster and its directory."""
+    return stored_capabilities(describe(name)).follows_members
 
 
 def take_down(session: Session, name: str, wipe: bool, timeout: float) -> bool:

@@ -220,7 +220,7 @@ def launch_cluster(
             line = launched.take(progress, session.err)
             if line:
                 session.note(line, level)
-    is_private = not (config.admits_all_accounts or config.target)
+    is_private = config.capabilities.runs_members and not config.admits_all_accounts
     if is_private and (obstacle := why_accounts_are_unknown()):
         session.warn([f"{open_to_accounts(obstacle)}; try: {RESTRICT_ACCOUNTS}"])
     if not launched.already_up and launched.status and (etcd := launched.status.get("etcd")):

@@ -25,7 +25,7 @@ from typing import Any, Self
 from msgspec.structs import replace
 
 from conclave.cluster.model.document import service_rows
-from conclave.cluster.model.external import check_not_connected
+from conclave.cluster.model.external import check_may_disturb
 from conclave.tools.api.cluster import Cluster
 from conclave.tools.drill.probe import Live
 from conclave.tools.drill.report.document import Report
@@ -60,7 +60,7 @@ class Load:
     def __init__(self, cluster: Cluster, workload: Workload, seed: int, consent: Consent) -> None:
         self._cluster = cluster
         self._client = cluster.client
-        check_not_connected(status := cluster.status(), "a load")
+        check_may_disturb(status := cluster.status(), "a load")
         self._consent = consent.on(status)
         steady = Steady(
             for_ms=500, operations_min=min(OPERATIONS_PER_SECOND_MIN, workload.rate / 2)

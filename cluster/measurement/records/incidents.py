@@ -71,10 +71,10 @@ def recorded_diagnosis(
     }
     with suppress(ClusterError):
         if (stored := load(paths.config)) is not None:
-            if stored[0].target:
-                not_seen.append(REMOTE_CPU)
-            else:
+            if stored[0].capabilities.runs_members:
                 document["settings"] = settings_of(stored[0])
+            else:
+                not_seen.append(REMOTE_CPU)
     return document
 
 

@@ -50,7 +50,7 @@ class Sampler:
     def __init__(self, supervisor: Supervisor) -> None:
         self._supervisor = supervisor
         self._is_etcd = supervisor.config.engine == "etcd"
-        self._is_connected = supervisor.config.is_connected
+        self._follows_members = supervisor.config.capabilities.follows_members
         self._machine = Machine()
         self._taken: deque[Timed] = deque(maxlen=SAMPLES_MAX)
         self._ended_s: float = 0.0
@@ -115,7 +115,7 @@ class Sampler:
             return
         before = self._followed.get(node.name)
         if before is None or before.totals.process != totals.process:
-            if before is not None and self._is_connected:
+            if before is not None and self._follows_members:
                 self._mark_restart(node.name)
             before = self._followed[node.name] = Followed(totals)
         late_ms = max(0, totals.late_ns - before.totals.late_ns) / 1e6
@@ -138,7 +138,7 @@ class Sampler:
         now_ns = time.monotonic_ns()
         age_ms = (now_ns - max(updated_at_ns, node.heard_ns)) / 1e6
         if self._is_etcd:
-            usual_ms = CONNECTED_REPORT_MS if self._is_connected else ETCD_REPORT_MS
+            usual_ms = CONNECTED_REPORT_MS if self._follows_members else ETCD_REPORT_MS
             return 0 if node.refusal else max(0, round(age_ms - usual_ms - late_s * 1e3))
         # A busy node records heartbeats also while it finds no time to write its status.
         for link in node.page.links(now_ns) if age_ms > NODE_REPORT_MS else ():

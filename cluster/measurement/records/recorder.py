@@ -127,7 +127,9 @@ class Recorder:
 
     def _measured(self, samples: list[Sample]) -> Measurements:
         config = self._supervisor.config
-        return Measurements(cluster=config.name, is_external=bool(config.target), samples=samples)
+        return Measurements(
+            cluster=config.name, runs_members=config.capabilities.runs_members, samples=samples
+        )
 
     def _follow_slowness(self, health: HealthDocument) -> None:
         """A member that is down or out of touch shows in the health, with exact times."""

@@ -17,7 +17,7 @@ from typing import Final, NamedTuple
 
 from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.model.errors import USER_NAME_EMPTY, ClusterError, Conflict, WaitTimeout
-from conclave.cluster.model.external import replaced_hint
+from conclave.cluster.model.external import expected_cluster_id, replaced_hint
 from conclave.cluster.model.node_choice import serving_first
 from conclave.cluster.observe.agreement import NO_MAJORITY
 from conclave.cluster.operations.access import Access
@@ -87,7 +87,7 @@ def newest(access: Access, *, stores: bool = True) -> Iterator[Newest]:
     warnings = tuple(filter(None, [*avoided, "" if is_said else unchecked]))
     with connect(chosen) as client:
         try:
-            if status and "connection" in status:
+            if status:
                 _check_cluster(client, chosen, status)
             yield Newest(name, dispute or doubt, client.snapshot(), warnings, tuple(suspects))
         except CallFailed as error:
@@ -103,9 +103,9 @@ def newest(access: Access, *, stores: bool = True) -> Iterator[Newest]:
 
 def _check_cluster(client: EtcdClient, endpoint: str, status: StatusDocument) -> None:
     """Another cluster may have taken the endpoint since the supervisor's last poll."""
-    found = f"{client.status().header.cluster_id:x}"
-    if found != status["connection"]["cluster_id"]:
-        text = f"{endpoint} belongs to a different cluster, {found}"
+    expected = expected_cluster_id(status)
+    if expected is not None and (found := client.status().header.cluster_id) != expected:
+        text = f"{endpoint} belongs to a different cluster, {found:x}"
         raise Conflict(text, hint=replaced_hint(status["cluster"]))
 
 

@@ -13,6 +13,7 @@ from typing import Final
 from conclave.cluster.client.etcd_access import serving_endpoints
 from conclave.cluster.directories.space import stopping_at_reserve
 from conclave.cluster.model.errors import Conflict
+from conclave.cluster.model.external import expected_cluster_id
 from conclave.cluster.model.node_choice import objections
 from conclave.cluster.operations.access import Access
 from conclave.cluster.operations.backups import files
@@ -68,7 +69,7 @@ def record(
             lag_s=lag_ms / 1e3,
             endpoints=endpoints,
             connect=connect,
-            cluster_id=int(status["connection"]["cluster_id"], 16) if "connection" in status else 0,
+            cluster_id=expected_cluster_id(status) or 0,
             runs_etcd=status["engine"] == "etcd",
             fetch_users=fetch_users,
             has_snapshot=partial(_has_snapshot, data, destination),

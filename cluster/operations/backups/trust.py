@@ -10,6 +10,7 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from conclave.cluster.engine.external.description import endpoint_of
+from conclave.cluster.model.capabilities import capabilities_of
 from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.model.errors import Conflict
 from conclave.cluster.model.node_choice import objections
@@ -64,7 +65,7 @@ def trusted(access: Access, endpoints: Sequence[str], token: str, undone: str) -
         for name, *_ in candidates
         if (text := found.objection(name) or ("" if name in found.verified else known.get(name)))
     }
-    if status and "connection" in status and len(candidates) > 1:
+    if status and capabilities_of(status).follows_members and len(candidates) > 1:
         alone = _alone(candidates, lambda at: _brief(access, at, token))
         avoided = {name: f"{name} {ALONE}" for name in alone} | avoided
     usable = [at for at in endpoints if names.get(at) not in avoided]

@@ -12,7 +12,7 @@ import msgspec
 
 from conclave.cluster.client.etcd_access import serving_endpoints
 from conclave.cluster.client.interruption import add_response
-from conclave.cluster.client.permission import check_owned
+from conclave.cluster.client.permission import check_unconfined
 from conclave.cluster.model.errors import ClusterError, Conflict, Interrupted
 from conclave.cluster.model.external import check_quorum
 from conclave.cluster.model.restored_keys import ListedKey, RestoredKeys, RevisionAt
@@ -39,8 +39,7 @@ def run(
 ) -> RestoredKeys:
     """Make the plan, and apply it unless this is a dry run. Raises like `KeyRestore`."""
     status = access.status
-    if status is not None and "target" in status:
-        check_owned(status, "kv restore")
+    check_unconfined(status, "kv restore")
     if status is not None:
         check_quorum(status, "kv restore")
     if params.tmpdir:

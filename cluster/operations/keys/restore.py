@@ -283,7 +283,7 @@ class KeyRestore:
         """Find the limits, and the number of transactions."""
         if not self._plan.to_write.counts.total():
             return
-        if self._status and "connection" not in self._status:
+        if self._status:  # the settings of an external etcd lack these flags
             limits, given = self._limits, self._status["settings"]
             limits.request_bytes = int(given.get("max-request-bytes") or limits.request_bytes)
             limits.operations = int(given.get("max-txn-ops") or limits.operations)

@@ -67,7 +67,7 @@ def survey(site: Site) -> Survey:
             name for name, change in Changes(site.paths).by_node.items() if change.old_id
         ),
         keeps_learners=site.config.engine == "conclave",
-        is_connected=site.connected is not None,
+        are_copies=site.connected is not None,
         backup=site.backup,
     )
 

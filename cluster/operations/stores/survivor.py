@@ -70,7 +70,7 @@ class Survey:
     that the removal was committed. After a restart, it then waits for a vote that never comes."""
     keeps_learners: bool = True
     """New stores of this engine can have learners."""
-    is_connected: bool = False
+    are_copies: bool = False
     """The stores are copies from other machines."""
     backup: NewestBackup | None = None
 
@@ -116,7 +116,7 @@ def plan(survey: Survey) -> RecoveryPlan:
     survivor = choose(survey.stores) if needed else None
     instead, warnings = [], []
     why = _why(survey.stores, survivor) if survivor else ""
-    if survivor and survey.is_connected and (texts := [*disputes(survey.stores, survivor)]):
+    if survivor and survey.are_copies and (texts := [*disputes(survey.stores, survivor)]):
         survivor, why = None, texts[0]
         instead, warnings = [restore_command("FILE", survey.cluster)], [CHOOSE]
     elif survivor:
@@ -169,7 +169,7 @@ def _other_data(survey: Survey) -> Path | str:
     voters = [node.name for node in survey.nodes if not node.learner]
     if survey.taken_disks and survey.taken_disks.has_every_write(voters):
         return survey.taken_disks.place
-    return (not survey.is_connected and _newest_foreign(survey)) or "FILE"
+    return (not survey.are_copies and _newest_foreign(survey)) or "FILE"
 
 
 def _newest_foreign(survey: Survey) -> Path | None:
@@ -212,7 +212,7 @@ def _other_sources(survey: Survey) -> Iterator[str]:
     lost = [node.name for node in survey.nodes if node.contents.condition == "lost"]
     if lost := [name for name in lost if not taken or name not in taken.nodes]:
         yield f"if the disks of {' '.join(lost)} are only unmounted, mount them instead"
-    if (foreign := _newest_foreign(survey)) and survey.is_connected:
+    if (foreign := _newest_foreign(survey)) and survey.are_copies:
         # Usually it has started empty, so a restore of its data would delete all keys.
         yield f"what clients wrote to {foreign.name} as another cluster is only in its old store"
     elif foreign:

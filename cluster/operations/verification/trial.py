@@ -88,7 +88,8 @@ def failure_of(snapshot: SnapshotFile, wanted: Contents, data: Path, directory: 
 def _config(data: Path, seed: Path) -> ClusterConfig:
     own = None
     with suppress(ClusterError):
-        own = (stored := load(data / "cluster.json")) and not stored[0].target and stored[0]
+        stored = load(data / "cluster.json")
+        own = stored and stored[0].capabilities.runs_members and stored[0]
     return replace(
         default_config(f"verify-{os.urandom(3).hex()}", own.engine if own else "conclave"),
         etcd_path=own.etcd_path if own else "",

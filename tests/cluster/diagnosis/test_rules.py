@@ -417,5 +417,5 @@ def test_steps_for_an_external_etcd_need_no_permission(is_past):
     starting = samples(n2={**GONE, "presence": "starting"})
     reasons = [reason(code, "n2") for code in get_args(ReasonCode)]
     for found in (starting, samples(), *(each for rows in UNWELL.values() for each in rows)):
-        for cause in causes(found, is_external=True, is_past=is_past, reasons=reasons):
+        for cause in causes(found, runs_members=False, is_past=is_past, reasons=reasons):
             assert refused_in(cause["next"], OBSERVED) == [], cause

@@ -21,7 +21,7 @@ from conclave.tools.cli.backup.output import contents_text, result_lines, workin
 from conclave.tools.cli.backup.resumption import resumed_result
 from conclave.tools.cli.backup.source import absolute, state_params, stream_of
 from conclave.tools.cli.deletion import confirm
-from conclave.tools.cli.external.machine_plan import is_connected, machine_lines
+from conclave.tools.cli.external.machine_plan import machine_lines, needs_plan
 from conclave.tools.cli.framework.chosen_cluster import connect, is_guess
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import QUIET, Session
@@ -54,11 +54,10 @@ def restore_snapshot(session: Session, file: str, given: Mapping[str, Any]) -> N
         name = str(Path(file)) if done["source"] == done["path"] != "stdin" else done["source"]
         return {**done, "path": str(Path(file)), "source": name}
 
-    is_external = is_connected(client)
-    resumed = resumed_result(session, client, params.dry_run, given["yes"]) if is_external else None
+    resumed = resumed_result(session, client, params.dry_run, given["yes"])
     with Operations(client, conclave_command()) as operations:
         result = None
-        if params.dry_run or is_external or not given["yes"]:
+        if params.dry_run or not given["yes"] or needs_plan(client):
             plan = run(replace(params, dry_run=True), "reading the snapshot")
             session.warn(warned := plan["warnings"])
             contents = contents_text(plan["revision"], plan["keys"], plan["bytes"])

@@ -7,7 +7,7 @@ from typing import cast
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.model.recovery import Replaced
 from conclave.tools.cli.backup.output import working
-from conclave.tools.cli.external.machine_plan import reconnect
+from conclave.tools.cli.external.machine_plan import needs_plan, reconnect
 from conclave.tools.cli.framework.session import Session
 
 GOES_ON = "interrupted, but the supervisor goes on; to wait for its end: conclave recover"
@@ -16,7 +16,10 @@ GOES_ON = "interrupted, but the supervisor goes on; to wait for its end: conclav
 def resumed_result(
     session: Session, client: ClusterClient, dry_run: bool, yes: bool
 ) -> Replaced | None:
-    """Start the supervisor unless it runs; None = it has found no such operation unfinished."""
+    """Start the supervisor unless it runs; None = it has found no such operation unfinished, or
+    the operation needs no supervisor."""
+    if not needs_plan(client):
+        return None
     if {"recover", "restore"}.isdisjoint(reconnect(session, client, dry_run=dry_run, yes=yes)):
         return None
     with working(session, "completing the unfinished operation", GOES_ON):

@@ -8,8 +8,14 @@ from shlex import quote
 import click
 
 from conclave.cluster.client.client import known_clusters
-from conclave.cluster.directories.known_clusters import describe, is_connected, is_ephemeral
-from conclave.tools.cli.deletion import FORGOTTEN, confirm_deletion, confirm_forgetting, take_down
+from conclave.cluster.directories.known_clusters import describe, is_ephemeral
+from conclave.tools.cli.deletion import (
+    FORGOTTEN,
+    confirm_deletion,
+    confirm_forgetting,
+    only_disconnects,
+    take_down,
+)
 from conclave.tools.cli.framework.chosen_cluster import chosen_name
 from conclave.tools.cli.framework.command import CONTEXT_SETTINGS, Command
 from conclave.tools.cli.framework.exit import Exit, Failure
@@ -51,7 +57,7 @@ def down_command(session: Session, wipe: bool, yes: bool, every: bool, timeout: 
     names = running_names() if every else [chosen_name(session, wipes=wipe)]
     if not every and is_ephemeral(describe(names[0])):  # its data ends with it
         chosen_name(session, writes=True)
-    external = [name for name in names if is_connected(describe(name))]
+    external = [name for name in names if only_disconnects(name)]
     session.warn(warnings := _unsaved(names))  # before the question
     if wipe and (local := [name for name in names if name not in external]):
         confirm_deletion(session, ", ".join(local), yes)

@@ -8,7 +8,7 @@ import click
 
 from conclave.cluster.client.client import ClusterClient, KnownCluster, known_clusters
 from conclave.cluster.client.patience import Unresponsive
-from conclave.cluster.directories.known_clusters import is_target
+from conclave.cluster.directories.known_clusters import stored_capabilities
 from conclave.cluster.directories.missing import absent_clusters
 from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.model.errors import ClusterError
@@ -60,7 +60,7 @@ def known_document(session: Session, known: KnownCluster) -> dict[str, Any]:
         "endpoints": status["endpoints"] if status else [],
         "supervisor_pid": known.pid,
         "directory": str(known.directory),
-        "external": is_target(known),
+        "external": not stored_capabilities(known).runs_members,
     }
 
 

@@ -8,7 +8,7 @@ from conclave.cluster.model.recovery import RECOVER_SCHEMA, check_plan
 from conclave.tools.cli.backup.output import plan_lines, result_lines, working
 from conclave.tools.cli.backup.resumption import resumed_result
 from conclave.tools.cli.deletion import confirm
-from conclave.tools.cli.external.machine_plan import is_connected, machine_lines
+from conclave.tools.cli.external.machine_plan import machine_lines
 from conclave.tools.cli.framework.chosen_cluster import connect
 from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.session import Session, pass_session
@@ -42,7 +42,7 @@ def recover_command(session: Session, dry_run: bool, yes: bool) -> None:
         session.require_settings()  # they may name the cluster
     client = connect(session, writes=not dry_run)
     operations = Operations(client, conclave_command())
-    if is_connected(client) and (resumed := resumed_result(session, client, dry_run, yes)):
+    if resumed := resumed_result(session, client, dry_run, yes):
         document = {"schema": RECOVER_SCHEMA, "cluster": client.name, "plan": None}
         session.done({**document, "result": resumed}, result_lines(client.name, resumed))
         session.warn(resumed["warnings"])

@@ -6,7 +6,7 @@ import click
 
 from conclave.cluster.client.client import known_clusters
 from conclave.cluster.directories import wiped
-from conclave.cluster.directories.known_clusters import describe, is_connected
+from conclave.cluster.directories.known_clusters import describe
 from conclave.cluster.directories.missing import missing_directory, older_copy, was_deleted
 from conclave.cluster.directories.removal import remove_location_file
 from conclave.tools.cli.deletion import (
@@ -14,6 +14,7 @@ from conclave.tools.cli.deletion import (
     confirm,
     confirm_deletion,
     confirm_forgetting,
+    only_disconnects,
     take_down,
 )
 from conclave.tools.cli.framework.chosen_cluster import checked_name, chosen_name, is_guess
@@ -56,8 +57,8 @@ def rm_command(session: Session, victim: str | None, force: bool, yes: bool) -> 
         return
     known = next((k for k in known_clusters() if k.name == name), None)
     places = {} if is_guess(session) else wiped.places(name)
-    is_external = known is not None and is_connected(known)
-    if is_external:
+    is_forgotten = known is not None and only_disconnects(name)
+    if is_forgotten:
         confirm_forgetting(session, name, yes)
         take_down(session, name, wipe=True, timeout=STOP_TIMEOUT_MS)
     elif known is not None:
@@ -74,7 +75,7 @@ def rm_command(session: Session, victim: str | None, force: bool, yes: bool) -> 
         wiped.delete(name)
     found = bool(known or places)
     document = {"schema": "conclave/rm.v1", "cluster": name, "removed": found}
-    outcome = FORGOTTEN if is_external else "removed"
+    outcome = FORGOTTEN if is_forgotten else "removed"
     session.done(document, [f"{name} {outcome}" if found else f"cluster {name} not found"])
     if victim and not found:
         session.note(

@@ -7,7 +7,7 @@ import sys
 
 import click
 
-from conclave.cluster.directories.known_clusters import describe, is_connected
+from conclave.cluster.directories.known_clusters import describe, stored_capabilities
 from conclave.tools.cli.framework.chosen_cluster import connect
 from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.exit import Exit, Failure
@@ -47,7 +47,7 @@ def top_command(session: Session, refresh: float, read_only: bool) -> None:
             hint="conclave status, or set TERM",
         )
     client = connect(session)
-    read_only = read_only or is_connected(describe(client.name))
+    read_only = read_only or not stored_capabilities(describe(client.name)).injects_faults
     client.ping()
     from conclave.tools.terminal.top.app import Top
 

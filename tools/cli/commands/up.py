@@ -11,7 +11,7 @@ import click
 from click.core import ParameterSource
 
 from conclave.cluster.client.client import ClusterClient
-from conclave.cluster.directories.known_clusters import describe, is_connected
+from conclave.cluster.directories.known_clusters import describe, stored_capabilities
 from conclave.cluster.directories.missing import location_warnings
 from conclave.cluster.host import exit_message, systemd
 from conclave.cluster.model.backup import BackupState
@@ -56,7 +56,7 @@ def up_command(ctx: click.Context, /, **options: Any) -> None:
     session = ctx.ensure_object(Session)
     notify_socket = os.environ.pop(systemd.NOTIFY_SOCKET, "")  # services must not inherit it
     name = created_name(session)
-    if is_connected(describe(name)):
+    if stored_capabilities(describe(name)).follows_members:  # there is nothing to start
         reconnect(ctx, name, notify_socket, attached=options["attach"])
         return
     check_not_latest(name, options["seed_path"])

@@ -12,7 +12,7 @@ import click
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.directories.known_clusters import describe
 from conclave.cluster.model.errors import NotRunning
-from conclave.cluster.model.external import is_observed, only_observed
+from conclave.cluster.model.external import check_may_maintain
 from conclave.cluster.model.machine_plan import MachinePlan, PlannedStep
 from conclave.cluster.settings.config import load
 from conclave.tools.cli.deletion import confirm
@@ -35,10 +35,11 @@ PLAN_OPTIONS: Final[tuple[Callable[..., Any], ...]] = (
 )
 
 
-def is_connected(client: ClusterClient) -> bool:
-    """By the stored settings, so that the supervisor of a local cluster gets no further call."""
+def needs_plan(client: ClusterClient) -> bool:
+    """Whether changes run commands on machines. The stored settings tell that, so the supervisor
+    of a local cluster gets no further call."""
     found = load(describe(client.name).directory / "cluster.json")
-    return found is not None and found[0].is_connected
+    return found is not None and found[0].capabilities.plans_changes
 
 
 def reconnect(session: Session, client: ClusterClient, *, dry_run: bool, yes: bool) -> list[str]:
@@ -82,7 +83,7 @@ def _replaced(session: Session, client: ClusterClient, unfinished: Sequence[str]
 
 def machine_lines(client: ClusterClient, command: str) -> tuple[list[PlannedStep], list[str]]:
     """The steps of a recovery or a restore, and their lines. A local cluster has none."""
-    steps = plan_of(client, command)["steps"] if is_connected(client) else []
+    steps = plan_of(client, command)["steps"] if needs_plan(client) else []
     return steps, ["On the machines:", *step_lines(steps)] if steps else []
 
 
@@ -112,10 +113,9 @@ def agreed_nodes(
     nodes after the question, so those of the plan are returned."""
     client = connect(session, writes=command == "replace" and not dry_run)
     plan: MachinePlan
-    if is_connected(client):
+    if needs_plan(client):
         unfinished = reconnect(session, client, dry_run=dry_run, yes=yes)
-        if is_observed(client.status()):
-            raise only_observed(command, client.name)
+        check_may_maintain(client.status(), command)
         replaced = _replaced(session, client, unfinished) if unfinished else []
         done = [each for each in selectors if each in replaced and command == "replace"]
         if done and not (selectors := [each for each in selectors if each not in done]):

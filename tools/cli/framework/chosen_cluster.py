@@ -20,7 +20,11 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from conclave.cluster.client.client import ClusterClient, KnownCluster, known_clusters
-from conclave.cluster.directories.known_clusters import is_target, is_temporary, recorded_directory
+from conclave.cluster.directories.known_clusters import (
+    is_temporary,
+    recorded_directory,
+    stored_capabilities,
+)
 from conclave.cluster.model.names import NAME
 from conclave.cluster.model.node_choice import is_electing
 from conclave.tools.cli.framework.exit import Exit, Failure
@@ -134,7 +138,11 @@ def checked_name(name: str) -> str:
 
 def sole_running(known: Sequence[KnownCluster], *, wipes: bool = False) -> str:
     """The cluster of a command without `-c`."""
-    running = [each.name for each in known if each.state == "running" and not is_target(each)]
+    running = [
+        each.name
+        for each in known
+        if each.state == "running" and stored_capabilities(each).runs_members
+    ]
     if running and (wipes or has_stopped_default(known)):
         temporary = {each.name for each in known if each.name in running and is_temporary(each)}
         if temporary.issuperset(running):

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from conclave.cluster.model.capabilities import capabilities_of
 from conclave.cluster.model.node_choice import data_warnings, serving_first
 from conclave.tools.cli.framework.chosen_cluster import chosen_name, connect, status_after_election
 from conclave.tools.cli.framework.command import option_group
@@ -68,7 +69,8 @@ def connected_with_status(
         session.warn(data_warnings(status, endpoints))
     login = read_login(options)
     access: dict[str, Any] = {"timeout_s": options["timeout"] / 1_000, "tls": tls, "login": login}
-    if status and "connection" in status and login is None and not options["cert"]:
+    has_user = status is not None and capabilities_of(status).login_per_command
+    if has_user and login is None and not options["cert"]:
         access["token"], access["login"] = connect(session).credentials()  # its own user
     with (
         explaining_calls(options, endpoints, status),
@@ -93,7 +95,7 @@ def explaining_calls(
             error.status,
             error.text,
             status_command(options),
-            external=not status or "connection" in status,
+            external=not status or capabilities_of(status).follows_members,
             cluster=status["cluster"] if status else "",
         ) from error
     except ClientError as error:

@@ -21,6 +21,7 @@ from io import BytesIO
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
+from conclave.cluster.model.capabilities import capabilities_of
 from conclave.cluster.model.node_choice import data_warnings, endpoints_of, serving_first
 from conclave.tools.cli.framework.etcd_failures import (
     DEADLINE_EXCEEDED,
@@ -99,8 +100,8 @@ def write_key(status: StatusDocument, request: Fields, timeout_s: float) -> Simp
 
 def _endpoints(status: StatusDocument) -> list[str]:
     """The endpoints of a cluster, the best first; [] = it needs the gRPC client."""
-    is_external = "target" in status or "connection" in status
-    if status["tls"] is not None or is_external or through_own_tap(status) is not status:
+    is_plain = status["tls"] is None and capabilities_of(status).runs_members
+    if not is_plain or through_own_tap(status) is not status:
         return []
     endpoints = serving_first(status, endpoints_of(status))
     return [] if data_warnings(status, endpoints) else endpoints

@@ -11,10 +11,11 @@ from secrets import randbelow
 import msgspec
 
 from conclave.cluster.client.client import ClusterClient
+from conclave.cluster.model.external import objection_of
 from conclave.tools.drill.report.archive import new_folder
 from conclave.tools.drill.report.document import Report, TargetState
 from conclave.tools.drill.run.rejudge import save_run
-from conclave.tools.drill.run.runner import OnProgress, objection_of, run_drill
+from conclave.tools.drill.run.runner import OnProgress, run_drill
 from conclave.tools.scenario.plan.drill import Drill
 from conclave.tools.scenario.plan.position import Locate, nowhere
 from conclave.tools.scenario.run.consent import NO_CONSENT, Consent

@@ -23,6 +23,7 @@ from msgspec.structs import replace
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.client.permission import without_proxy
 from conclave.cluster.host.event import rfc3339
+from conclave.cluster.model.capabilities import capabilities_of
 from conclave.cluster.model.document import Event, StatusDocument
 from conclave.cluster.model.errors import ClusterError
 from conclave.cluster.model.node_choice import endpoints_of
@@ -208,7 +209,7 @@ class RecordedRun:
             self._values.read(sum(bool(each.snapshot_ns) for each in result.rollbacks))
         members = [node["name"] for node in status["nodes"]] if status else []
         done = injections(result.done_steps, events, members)
-        if status is not None and "target" in status:
+        if status is not None and not capabilities_of(status).runs_members:
             # A target is an etcd that others run. Its faults are commands, which do not report
             # whether they impaired anything. So none of them is known to be idle.
             done = tuple(replace(each, idle=False) for each in done)
@@ -253,7 +254,7 @@ class RecordedRun:
     def _patience_s(self) -> float:
         """Return the time limit of the final read. It is short if a member of a target (an etcd
         that others run) is still down, because that member will not answer."""
-        if self._client is None or "target" not in (self._status or ()):
+        if self._client is None or not self._status or capabilities_of(self._status).runs_members:
             return LAST_LOOK_S
         nodes = self._client.status()["nodes"]
         return 5.0 if any(State(node["state"]) in DOWN for node in nodes) else LAST_LOOK_S

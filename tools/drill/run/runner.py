@@ -28,8 +28,10 @@ from types import MappingProxyType
 from msgspec.structs import replace
 
 from conclave.cluster.client.client import ClusterClient
+from conclave.cluster.model.capabilities import capabilities_of
 from conclave.cluster.model.document import Event, StatusDocument
 from conclave.cluster.model.errors import BadRequest, ClusterError, NoSuchNode, NotRunning, Unsafe
+from conclave.cluster.model.external import objection_of
 from conclave.tools.drill.errors import NotSteady
 from conclave.tools.drill.judge.judge import INTERRUPTED, NO_FAULT
 from conclave.tools.drill.judge.measure import CALM_WRITES, STALL_MS, USUAL_FACTOR
@@ -270,12 +272,13 @@ def _run_steps(
         undo(client, drill.always, names, clock.now_ms, say)
 
     performer = Performer(client, clock.now_ms, say, bound_ms + MARGIN_MS, served)
+    may_object = capabilities_of(client.status()).needs_consent
     watchdog = Watchdog(
         drill.abort,
         unavailable_ms,
         lambda: exec_variables(client.status()),
         end_early,
-        partial(_heed_target, client, probe, probe_lock) if "target" in client.status() else None,
+        partial(_heed_target, client, probe, probe_lock) if may_object else None,
     )
     with guard() as guardian:
         try:
@@ -359,11 +362,6 @@ def _note_objection(client: ClusterClient, result: RunResult) -> None:
     with suppress(ClusterError):  # the caller reports that the cluster has ended
         if (text := objection_of(client.status())) and result.interruption is None:
             result.aborted, result.exec_failed = text, ""
-
-
-def objection_of(status: StatusDocument) -> str:
-    """Return why no drill may go on at a target; "" = it may, or the cluster is conclave's."""
-    return status["target"]["objection"] if "target" in status else ""
 
 
 def await_steady(

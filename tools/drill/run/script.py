@@ -33,6 +33,7 @@ import msgspec
 
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.client.permission import COMPACTION_HINT
+from conclave.cluster.model.capabilities import capabilities_of
 from conclave.cluster.model.errors import BadRequest, ClusterError, Unsafe
 from conclave.cluster.model.params import parse_params
 from conclave.cluster.model.recovery import Recovery
@@ -194,7 +195,8 @@ class RecordingClient(ClusterClient):
         recovers = kind is Recover and not params.get("dry_run")
         loses_data = recovers or method == "restore" or params.get("lose_disk")
         if loses_data and not self._consent.allow_data_loss:
-            hint = "a target does not allow that" if "target" in self.status() else CONSENT_HINT
+            is_shared = capabilities_of(self.status()).needs_consent
+            hint = "a target does not allow that" if is_shared else CONSENT_HINT
             raise Unsafe(f"{method} would lose data of {self.name!r}; {hint}")
         if method == "compact":
             return {"revision": self._compact(params.get("revision"))}

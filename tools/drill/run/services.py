@@ -15,6 +15,7 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from conclave.cluster.client.client import ClusterClient
+from conclave.cluster.model.capabilities import capabilities_of
 from conclave.cluster.model.document import ServiceDocument, StatusDocument, service_rows
 from conclave.cluster.model.errors import ClusterError, NoSuchNode, StartFailed, WaitTimeout
 from conclave.cluster.model.service_settings.settings import ServiceSettings
@@ -112,7 +113,7 @@ def fitted(settings: ServiceSettings, plan: ServicePlan, status: StatusDocument)
     """Add the default of `trace`, and what the parts of a control plane need besides their
     command."""
     # The programs of a target have the proxy's certificates, with or without a trace.
-    tls = None if "target" in status else status["tls"]
+    tls = None if capabilities_of(status).needs_consent else status["tls"]
     traced = is_traced(plan, client_certificates=bool(tls and tls["cert"]))
     settings = replace(settings, trace=traced)
     name = part_of(plan)

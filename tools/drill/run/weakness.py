@@ -15,6 +15,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from conclave.cluster.client.client import ClusterClient
+from conclave.cluster.model.capabilities import capabilities_of
 from conclave.cluster.model.document import service_rows
 from conclave.cluster.model.errors import (
     BadRequest,
@@ -79,7 +80,7 @@ def subject_of(client: ClusterClient, service: str, allowed_ms: float) -> Subjec
         sorted(keys),
         allowed_ms,
         snapshot,
-        voters=() if "target" in status else voters,
+        voters=voters if capabilities_of(status).runs_members else (),
         replicas=row.get("replicas", ()),
         can_cut=not _refusal(client, [cut_off(service)]),
     )

@@ -61,7 +61,7 @@ class Resource(NamedTuple):
         return [each for each in found if not types or each.get("type") in types]
 
     @property
-    def is_observed(self) -> bool:
+    def has_observed_generation(self) -> bool:
         """Whether its status says that the controller has seen its current generation."""
         places = self.status, *self.conditions(HEALTHY)
         generation = self.document["metadata"].get("generation")

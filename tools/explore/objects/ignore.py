@@ -28,7 +28,7 @@ class Rule(NamedTuple):
     """Patterns for the kind, the name and the field."""
 
     kind: str
-    """`Kind` or `Kind.group`."""
+    """Alone or with its group, such as `Widget` or `Widget.example.com`."""
     name: str
     field: str
 

@@ -39,7 +39,7 @@ def backlog_of(before: Iterable[Stored], now: Iterable[Stored]) -> Backlog:
             has_other_work = True
         elif old_spec != spec:
             rollouts.append(stored)
-        elif not _is_observed(document):
+        elif not _has_observed_generation(document):
             reverted.append(stored)
     return Backlog(rollouts, reverted, has_other_work)
 
@@ -55,6 +55,6 @@ def _document_of(stored: Stored) -> dict[str, Any]:
     return stored.document
 
 
-def _is_observed(workload: dict[str, Any]) -> bool:
+def _has_observed_generation(workload: dict[str, Any]) -> bool:
     observed = workload.get("status", {}).get("observedGeneration")
     return bool(observed == workload["metadata"]["generation"])

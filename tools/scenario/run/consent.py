@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.directories.known_clusters import describe, is_temporary
+from conclave.cluster.model.capabilities import capabilities_of
 from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.settings.config import load
 
@@ -84,4 +85,4 @@ NO_CONSENT: Final = Consent()
 
 def is_lasting(status: StatusDocument) -> bool:
     """Return whether a cluster outlives the run. Of a target, only the supervisor is temporary."""
-    return "target" in status or not is_temporary(describe(status["cluster"]))
+    return capabilities_of(status).needs_consent or not is_temporary(describe(status["cluster"]))

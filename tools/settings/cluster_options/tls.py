@@ -8,7 +8,7 @@ from typing import Any
 
 import click
 
-from conclave.cluster.settings.tls import PLAIN, ClusterTls, Kind
+from conclave.cluster.settings.tls import PLAIN, ClusterTls, Origin
 from conclave.tools.settings.click_types import FILE
 
 FIELDS = frozenset(field.name for field in fields(ClusterTls))
@@ -54,9 +54,9 @@ def chosen_tls(options: Mapping[str, Any], stored: ClusterTls) -> ClusterTls:
     """
     given = {name: options[name] for name in FIELDS if options[name] is not None}
     if given.get("own"):
-        kind = Kind.OWN
+        origin = Origin.OWN
     elif "cert_file" in given:
-        kind = Kind.FILES
+        origin = Origin.FILES
     else:
-        kind = Kind.PLAIN if "own" in given else stored.kind
-    return replace(stored if kind is stored.kind else PLAIN, **given)
+        origin = Origin.PLAIN if "own" in given else stored.origin
+    return replace(stored if origin is stored.origin else PLAIN, **given)

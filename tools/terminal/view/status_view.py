@@ -10,6 +10,7 @@ import re
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, TypeAlias
 
+from conclave.cluster.model.capabilities import capabilities_of
 from conclave.cluster.model.hints import for_cluster
 from conclave.tools.terminal.view.colour import PLAIN, Paint
 from conclave.tools.terminal.view.fault_view import faults_by_node
@@ -135,7 +136,7 @@ def headline_parts(document: StatusDocument, paint: Paint) -> list[str]:
         f"leaderless {document['leaderless_ms'] / 1000:.2f} s total ({elections})",
         f"uptime {format_duration(document['uptime_ms'])}",
     ]
-    is_single_look = "connection" in document and not document["directory"]
+    is_single_look = capabilities_of(document).follows_members and not document["directory"]
     return [
         paint(printable(document["cluster"]), "bold"),
         painted_verdict(document["health"], paint),

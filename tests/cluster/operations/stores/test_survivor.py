@@ -116,8 +116,8 @@ def test_backup_is_named_only_if_it_is_known_to_be_newer(revisions, is_newer):
     assert any(text.endswith("instead: the command") for text in made["warnings"]) == is_newer
 
 
-@pytest.mark.parametrize(("is_connected", "survivor"), [(False, "n1"), (True, None)])
-def test_dispute_leaves_a_connected_cluster_without_a_survivor(is_connected, survivor):
+@pytest.mark.parametrize(("are_copies", "survivor"), [(False, "n1"), (True, None)])
+def test_dispute_leaves_a_connected_cluster_without_a_survivor(are_copies, survivor):
     stores = [log(2, 9, digest=b"one"), log(2, 9, digest=b"other"), LOST, LOST, LOST]
 
-    assert planned(stores, is_connected=is_connected)["survivor"] == survivor
+    assert planned(stores, are_copies=are_copies)["survivor"] == survivor

@@ -90,7 +90,9 @@ class Reactions:
         self._clean_health = self._clean.health_after(self._after)
         self._pace = pace_of(
             kind.clean,
-            reports_progress=any(each.is_observed for each in self._clean_health.resources),
+            reports_progress=any(
+                each.has_observed_generation for each in self._clean_health.resources
+            ),
             has_programs=bool(cluster.scenario.images),
         )
         if self.confirms or (kind.rules.observes_steps and kind.clean.panics):
@@ -396,7 +398,9 @@ class Reactions:
 
     def _is_acknowledged(self, title: str) -> bool:
         uid, health = self.find(title).uid, Health(self.snapshot())
-        is_current = any(each.stored.uid == uid and each.is_observed for each in health.resources)
+        is_current = any(
+            each.stored.uid == uid and each.has_observed_generation for each in health.resources
+        )
         return is_current and not any(health.unfinished(has_programs=False))
 
     # What has gone wrong.
