@@ -12,6 +12,7 @@ from typing import Final, TypeAlias
 
 from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.model.node_choice import endpoints_of, serving_first
+from conclave.cluster.model.quorum import quorum_of
 from conclave.node.client.etcd_client import ClientError, EtcdClient
 from conclave.node.proto import rpc
 
@@ -74,7 +75,7 @@ def read_confirmed_at(
         for at, each in found
         if each.header.cluster_id == listing.header.cluster_id and each.header.member_id in others
     )
-    return _confirm(first, identified, len(voters) // 2 + 1, client, read, request)
+    return _confirm(first, identified, quorum_of(len(voters)), client, read, request)
 
 
 def _member_lists(

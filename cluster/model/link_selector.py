@@ -28,6 +28,7 @@ from random import Random
 from conclave.cluster.model.document import CLIENT
 from conclave.cluster.model.errors import BadRequest, NoSuchNode
 from conclave.cluster.model.names import NODE_NAME
+from conclave.cluster.model.quorum import quorum_of
 from conclave.cluster.model.selector import SELECTORS_MAX, WORDS, Nodes, resolve, resolve_all
 
 _HYPHENATED = "|".join(re.escape(word) for word in WORDS if "-" in word)
@@ -223,8 +224,8 @@ def ring(nodes: Nodes, random: Random) -> list[LinkDirection]:
     order = _shuffled("ring", nodes, random)
     size = len(order)
     reach = (
-        size // 2 + 1
-    ) // 2  # neighbours on either side; with the node itself at least a majority
+        quorum_of(size) // 2
+    )  # neighbours on either side; with the node itself at least a majority
     cut = [
         LinkDirection(order[i], order[j])
         for i, j in combinations(range(size), 2)

@@ -10,6 +10,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
+from conclave.cluster.model.quorum import quorum_of
+
 if TYPE_CHECKING:
     from conclave.cluster.model.document import NodeDocument, StatusDocument
 
@@ -77,7 +79,7 @@ def _reaches_quorum(status: StatusDocument, node: NodeDocument) -> bool:
     voters = [each for each in status["nodes"] if each["role"] != "learner"]
     running = {each["name"] for each in voters if each["state"] == "running"}
     reached = running - _cut_from(status, node["name"])
-    return node["state"] == "running" and 2 * len(reached) > len(voters)
+    return node["state"] == "running" and len(reached) >= quorum_of(len(voters))
 
 
 def _cut_from(status: StatusDocument, name: str) -> set[str]:

@@ -23,6 +23,7 @@ from random import Random
 
 from conclave.cluster.model.errors import BadRequest, NoSuchNode
 from conclave.cluster.model.names import NAME, NODE_NAME, node_number
+from conclave.cluster.model.quorum import quorum_of
 from conclave.cluster.model.state import DOWN, State
 
 COUNT = re.compile(r"(\d+)\s+of\s+(.+)")
@@ -149,13 +150,13 @@ def _minority(nodes: Nodes, random: Random) -> list[Candidate]:
     voters = [node for node in nodes if not node.learner]
     # A stable sort after a shuffle: the leader is last, the other nodes are in random order.
     ranked = sorted(random.sample(voters, len(voters)), key=lambda node: node.leads)
-    return ranked[: (len(voters) - 1) // 2]
+    return ranked[: len(voters) - quorum_of(len(voters))]
 
 
 def _majority(nodes: Nodes, random: Random) -> list[Candidate]:
     voters = [node for node in nodes if not node.learner]
     ranked = sorted(random.sample(voters, len(voters)), key=lambda node: not node.leads)
-    return ranked[: len(voters) // 2 + 1]
+    return ranked[: quorum_of(len(voters))]
 
 
 def _pick_one(population: Sequence[Candidate], random: Random) -> list[Candidate]:

@@ -26,6 +26,7 @@ from conclave.cluster.directories.removal import node_files
 from conclave.cluster.host.ownership import inner_folder
 from conclave.cluster.host.places import is_mount_point, read_json, write_json
 from conclave.cluster.model.names import NODE_NAME
+from conclave.cluster.model.quorum import quorum_of
 from conclave.cluster.settings.config import ClusterPaths, Identity
 from conclave.store.space import size_of_tree
 
@@ -49,7 +50,7 @@ class TakenDisks(NamedTuple):
 
     def has_every_write(self, voters: Collection[str]) -> bool:
         """Whether they are a majority. The stores of the other voters may then lack writes."""
-        return len(self.nodes.intersection(voters)) > len(voters) // 2
+        return len(self.nodes.intersection(voters)) >= quorum_of(len(voters))
 
 
 def taken_disks(paths: ClusterPaths, identity: Identity) -> TakenDisks | None:

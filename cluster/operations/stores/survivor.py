@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from conclave.cluster.engine.stores.interface import Contents
+from conclave.cluster.model.quorum import quorum_of
 from conclave.cluster.model.recovery import NodeData, RecoveryPlan
 from conclave.cluster.model.state import LIVE, State
 from conclave.cluster.operations.stores.agreement import disputes, is_unchecked
@@ -105,8 +106,8 @@ def plan(survey: Survey) -> RecoveryPlan:
     voters = [node for node in survey.nodes if not node.learner]
     total = len(voters) + survey.external_voters
     able = sum(node.contents.condition in VOTING for node in voters) + survey.external_voters_up
-    reason = f"{able} of {total} voters can still vote, and a quorum is {total // 2 + 1}"
-    needed = able <= total // 2
+    reason = f"{able} of {total} voters can still vote, and a quorum is {quorum_of(total)}"
+    needed = able < quorum_of(total)
     conditions = {node.contents.condition for node in survey.nodes}
     if not needed and "corrupt" in conditions and "intact" not in conditions:
         needed, reason = True, "no store is intact, so no node can be replaced"

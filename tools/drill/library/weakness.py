@@ -13,6 +13,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from shlex import quote
 from typing import Final, NamedTuple
 
+from conclave.cluster.model.quorum import quorum_of
 from conclave.tools.scenario.plan.drill import Drill, Steady, Workload
 from conclave.tools.scenario.plan.expected import TOLERANT_SIZE
 from conclave.tools.scenario.plan.service import ServicePlan
@@ -225,7 +226,7 @@ def _quorum(subject: Subject) -> Iterator[Step]:
     """Lose quorum. Chance decides which replica is back first, so an election has a second round in
     the worse order: a waiting replica that is late may take the old leader's end for its turn."""
     voters = subject.voters
-    majority = tuple(voters[: len(voters) // 2 + 1]) or ("majority",)
+    majority = tuple(voters[: quorum_of(len(voters))]) or ("majority",)
     lost = (subject.fault, Wait(until="no-leader", timeout_ms=EFFECT_MS), START, CONVERGED)
     if voters:
         yield from (Transfer(to=voters[0]), subject.rest)

@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from random import Random
 from typing import Final
 
+from conclave.cluster.model.quorum import quorum_of
 from conclave.tools.scenario.plan.drill import Drill
 from conclave.tools.scenario.plan.step import (
     Kill,
@@ -108,7 +109,7 @@ def windows(
 
 
 def _round(random: Random, names: tuple[str, ...]) -> Round:
-    spare = (len(names) - 1) // 2
+    spare = len(names) - quorum_of(len(names))
     keeps_majority = random.random() >= MAJORITY_LOST and spare > 0
     count = random.randint(1, spare) if keeps_majority else random.randint(spare + 1, len(names))
     victims = tuple(sorted(random.sample(names, count)))

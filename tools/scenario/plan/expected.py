@@ -13,6 +13,7 @@ from random import Random
 from conclave.cluster.management.condition import LIVE_WORDS, NODE
 from conclave.cluster.model.errors import BadRequest
 from conclave.cluster.model.names import NODE_NAME
+from conclave.cluster.model.quorum import quorum_of
 from conclave.cluster.model.selector import SINGULAR, Candidate, resolve
 from conclave.cluster.model.state import State
 from conclave.tools.scenario.plan.step import COMPACTED, NEW_LEADER, Heal, Resume, Wait
@@ -148,7 +149,7 @@ class ExpectedState:
                 f"no leader can be elected: {self.split_since} leaves no group a quorum",
                 hint=HEAL_HINT,
             )
-        if size - self.down_min <= size // 2:
+        if size - self.down_min < quorum_of(size):
             raise BadRequest(
                 f"no leader can be elected without a quorum: {self.down_since} leaves "
                 f"{size - self.down_min} of {counted(size, 'node')} running",

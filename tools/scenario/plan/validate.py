@@ -28,6 +28,7 @@ from conclave.cluster.model.errors import BadRequest, ClusterError, NoSuchNode
 from conclave.cluster.model.link_selector import part, resolve_links, side_of
 from conclave.cluster.model.names import NAME
 from conclave.cluster.model.params import parse_params
+from conclave.cluster.model.quorum import quorum_of
 from conclave.cluster.model.selector import resolve
 from conclave.cluster.model.service_settings.validation import TAKEN_NAME
 from conclave.cluster.settings.config import ClusterConfig
@@ -401,7 +402,7 @@ def _check_majority(step: Partition, path: str, expected: ExpectedState) -> None
     expected.split_since = ""
     if largest < len(expected.names) and step.for_ms is None and not step.one_way:
         expected.cut_since = path
-    if largest > len(expected.names) // 2 or step.one_way:
+    if largest >= quorum_of(len(expected.names)) or step.one_way:
         return
     if step.for_ms is None:
         expected.split_since = path
