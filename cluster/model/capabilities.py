@@ -7,6 +7,7 @@ a drill uses.
 
 from __future__ import annotations
 
+import json
 from functools import lru_cache
 from typing import TYPE_CHECKING, Final, NamedTuple
 
@@ -66,8 +67,6 @@ def capabilities_in(target: str, *, ephemeral: bool) -> Capabilities:
         return OWN
     if ephemeral:
         return TARGET
-    import json  # most commands do not get here
-
     try:
         return MAINTAINED if json.loads(target)["allows_maintenance"] is True else OBSERVED
     except (ValueError, KeyError, TypeError):

@@ -223,9 +223,8 @@ def ring(nodes: Nodes, random: Random) -> list[LinkDirection]:
     """
     order = _shuffled("ring", nodes, random)
     size = len(order)
-    reach = (
-        quorum_of(size) // 2
-    )  # neighbours on either side; with the node itself at least a majority
+    # The neighbours on either side. With the node itself, they are at least a majority.
+    reach = quorum_of(size) // 2
     cut = [
         LinkDirection(order[i], order[j])
         for i, j in combinations(range(size), 2)

@@ -32,7 +32,7 @@ OWN = """
     tools.terminal.view.(fault|health|kv|leader|reach|service|status)_view
     cluster.client.(client|patience|unix_http) cluster.directories.known_clusters
     cluster.host.(accounts|ownership|places)
-    cluster.model.(errors|hints|names|node_choice|request_id)
+    cluster.model.(capabilities|errors|hints|names|node_choice|quorum|request_id)
     node.machine.interval transport.(http1_blocking|readable|text_file)
 """
 """The modules that a quick command may load. Measure with `make bench` before you add one."""
