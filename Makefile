@@ -123,7 +123,7 @@ test-languages: compile
 ##@ Search for bugs in conclave
 .PHONY: sim sim-coverage sim-determinism sim-mutants
 .PHONY: differential drills busy-kills operations operations-connected operations-backups
-.PHONY: recoveries stalls blind-test repair-test fuzz
+.PHONY: operations-members test-site recoveries stalls blind-test repair-test fuzz
 
 # The argument is the default number of seeds.
 SEED_RANGE = --seeds $(or $(SEEDS),$1) --first $(or $(FIRST),0)
@@ -174,6 +174,19 @@ operations-connected: compile $(or $(ETCD),$(ETCDS))
 	$(MODULE) tests.operations --connect $(dir $(or $(ETCD),$(ETCDS))) --jobs $(JOBS) \
 		$(if $(SEED),--seed $(SEED)) --seeds $(or $(SEEDS),100) $(FIRST:%=--first %) \
 		$(CONCLAVE:%=--conclave %) $(TIMEOUT:%=--timeout %)
+
+# The argument is the default number of seeds.
+MEMBERS = $(MODULE) tests.operations --members --connect $(dir $(or $(ETCD),$(ETCDS))) \
+	--jobs $(JOBS) $(if $(SEED),--seed $(SEED)) $(call SEED_RANGE,$1) \
+	$(CONCLAVE:%=--conclave %) $(TIMEOUT:%=--timeout %)
+
+## operations-members: Run 200 sequences on members [SEED SEEDS FIRST JOBS ETCD CONCLAVE]
+operations-members: compile $(or $(ETCD),$(ETCDS))
+	$(call MEMBERS,200)
+
+## test-site: Run 20 on real machines, as root [SEED SEEDS FIRST JOBS CONCLAVE]
+test-site: compile $(or $(ETCD),$(ETCDS)) $(if $(shell command -v containerd),,.cache/containerd)
+	$(call MEMBERS,20) --site
 
 ## operations-backups: Run 100 sequences of restores [SEED SEEDS FIRST JOBS ETCD]
 operations-backups: compile etcd
@@ -312,6 +325,11 @@ GO_BUILD = CGO_ENABLED=0 go build -C $(<D) -buildvcs=false -gcflags=all=-dwarf=f
 	$(GO_BUILD) -ldflags="-w $$set.gitVersion=$$release $$set.gitMajor=1 \
 		$$set.gitMinor=$$minor" tool
 	touch $@
+
+# An installation would also start a containerd on the host.
+.cache/containerd:
+	mkdir -p $@.part && cd $@.part && apt-get download containerd && dpkg-deb -x *.deb .
+	rm $@.part/*.deb && mv $@.part $@
 
 # Where the environment forbids Python to save bytecode, each start would compile again.
 ## compile: Compile the package to bytecode

@@ -5,8 +5,29 @@ import os
 import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
+from random import Random
 
 from tests.operations.sequence import PROGRAM, run_sequence
+from tests.site.requirements import unmet_requirements
+
+TARGETS = {"own": "operations", "site": "test-site"}
+
+
+def kind_of(options: argparse.Namespace) -> str:
+    if options.members:
+        return "site" if options.site else "members"
+    if options.connect:
+        return "connected"
+    return "backups" if options.backups else "own"
+
+
+def etcd_of(seed: int, options: argparse.Namespace) -> str:
+    if options.members:
+        # In turns, each state of a member would always meet the same release.
+        return f"{Random(f'release {seed}').choice(options.connect)}/etcd"
+    if options.connect:
+        return f"{options.connect[seed % len(options.connect)]}/etcd"
+    return options.etcd or ""
 
 
 def main() -> int:
@@ -20,6 +41,8 @@ def main() -> int:
         metavar="DIR",
         help="connect to an external etcd; each seed takes its release from one of the directories",
     )
+    parser.add_argument("--members", action="store_true", help="with --connect: act on members")
+    parser.add_argument("--site", action="store_true", help="with --members: on real machines")
     parser.add_argument("--backups", action="store_true", help="restore recorded changes")
     parser.add_argument("--seeds", type=int, default=300, help="number of sequences")
     parser.add_argument("--first", type=int, default=0, help="first seed")
@@ -28,12 +51,13 @@ def main() -> int:
     parser.add_argument("--timeout", type=int, default=30, help="seconds for a command or a state")
     options = parser.parse_args()
     seeds = options.seed or range(options.first, options.first + options.seeds)
+    kind = kind_of(options)
+    if kind == "site" and (unmet := unmet_requirements()):
+        sys.exit(unmet)
 
     def passes(seed: int) -> bool:
         began = time.monotonic()
-        kind, etcd = "backups" if options.backups else "own", options.etcd or ""
-        if options.connect:
-            kind, etcd = "connected", f"{options.connect[seed % len(options.connect)]}/etcd"
+        etcd = etcd_of(seed, options)
         outcome = run_sequence(seed, options.timeout, options.conclave, etcd, kind)
         verdict = "passed" if outcome.has_passed else "failed"
         script = outcome.script if options.seed or not outcome.has_passed else ""
@@ -46,7 +70,7 @@ def main() -> int:
         failed = [str(seed) for seed, has_passed in verdicts if not has_passed]
     sys.stdout.write(f"# {len(seeds) - len(failed)} of {len(seeds)} sequences passed\n")
     if failed:
-        target = "operations" + "-connected" * bool(options.connect) + "-backups" * options.backups
+        target = TARGETS.get(kind, f"operations-{kind}")
         sys.stdout.write(f'# to repeat the others: make {target} SEED="{" ".join(failed)}"\n')
     return 1 if failed else 0
 

@@ -1,6 +1,6 @@
 """Runs one sequence inside a sandbox.
 
-python -m tests.operations.machine own|connected|backups SEED TIMEOUT_S ETCD
+python -m tests.operations.machine own|connected|backups|members|site SEED TIMEOUT_S ETCD
 """
 
 import signal
@@ -8,9 +8,11 @@ import sys
 
 from tests.operations.cluster import Cluster
 from tests.operations.connected import steps
+from tests.operations.members import steps as members
 from tests.operations.plan import plan_of
 from tests.operations.recorded import steps as recorded
 from tests.operations.shell import Shell, Violation
+from tests.site import members as site
 
 TIMEOUTS_MAX = 30
 """A sequence may take this many times as long as one command or state."""
@@ -29,6 +31,15 @@ def follow(seed: int, shell: Shell, etcd: str) -> None:
         cluster.write()
 
 
+KINDS = {
+    "own": follow,
+    "connected": steps.follow,
+    "backups": recorded.follow,
+    "members": members.follow,
+    "site": site.follow,
+}
+
+
 def give_up(*_: object) -> None:
     raise Violation("the sequence takes too long")
 
@@ -39,9 +50,7 @@ def main(kind: str, seed: str, timeout_s: str, etcd: str) -> int:
     signal.signal(signal.SIGALRM, give_up)
     signal.alarm(TIMEOUTS_MAX * shell.timeout_s)
     try:
-        {"own": follow, "connected": steps.follow, "backups": recorded.follow}[kind](
-            int(seed), shell, etcd
-        )
+        KINDS[kind](int(seed), shell, etcd)
     except Violation as violation:
         shell.report(str(violation))
     finally:

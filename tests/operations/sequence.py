@@ -4,7 +4,7 @@ import os
 import subprocess
 import sys
 from pathlib import Path
-from shlex import quote
+from shlex import join, quote
 from typing import NamedTuple
 
 ROOT = Path(__file__).parents[2]
@@ -21,16 +21,17 @@ class Outcome(NamedTuple):
 def run_sequence(
     seed: int, timeout_s: int, program: str = PROGRAM, etcd: str = "", kind: str = "own"
 ) -> Outcome:
-    """`kind` is "own" for a cluster that conclave runs, "connected" for an external `etcd`, or
-    "backups"."""
+    """`kind` is "own" for a cluster that conclave runs, "connected" for an external `etcd`,
+    "backups", "members", or "site" for the members on real machines."""
+    sandbox = [sys.executable, "-m", "tests.site"] if kind == "site" else [SANDBOX]
     arguments = [kind, str(seed), str(timeout_s), etcd]
     machine = [sys.executable, "-m", "tests.operations.machine", *arguments]
     ran = subprocess.run(
-        [ROOT / SANDBOX, *machine],
+        [*sandbox, *machine],
         cwd=ROOT,
         env=os.environ | {"CONCLAVE": program},
         capture_output=True,
         text=True,
     )
-    script = f"CONCLAVE={quote(program)} {SANDBOX} <<'END'\n{ran.stdout}END\n{ran.stderr}"
+    script = f"CONCLAVE={quote(program)} {join(sandbox)} <<'END'\n{ran.stdout}END\n{ran.stderr}"
     return Outcome(ran.returncode == 0, script)

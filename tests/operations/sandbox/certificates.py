@@ -25,16 +25,15 @@ def key_of(name: str) -> ec.EllipticCurvePrivateKey:
     return serialization.load_pem_private_key(path.read_bytes(), None)
 
 
-def issue(name: str, days: int) -> None:
+def issue(name: str, days: int, *addresses: str) -> None:
+    hosts = [x509.IPAddress(ip_address(each)) for each in ("127.0.0.1", *addresses)]
     until = datetime.now(UTC) + timedelta(days=days)
     issuer, subject = (x509.Name.from_rfc4514_string(f"CN={each}") for each in ("ca", name))
     public, serial = key_of(name).public_key(), x509.random_serial_number()
     certificate = (
         x509.CertificateBuilder(issuer, subject, public, serial, until - timedelta(days=365), until)
         .add_extension(x509.BasicConstraints(ca=name == "ca", path_length=None), critical=True)
-        .add_extension(
-            x509.SubjectAlternativeName([x509.IPAddress(ip_address("127.0.0.1"))]), critical=False
-        )
+        .add_extension(x509.SubjectAlternativeName(hosts), critical=False)
         .sign(key_of("ca"), SHA256())
     )
     # etcd reads the file at each handshake, so it must never be incomplete.
