@@ -18,6 +18,8 @@ from pathlib import Path
 
 from conclave.atomic_file import sync_path
 from conclave.cluster.directories.known_clusters import WIPED, belongs_to, expect_down, holder
+from conclave.cluster.directories.lock import check_may_change
+from conclave.cluster.host.accounts import check_may_write
 from conclave.cluster.host.ownership import SAFE, is_foreign
 from conclave.cluster.host.places import (
     data_root,
@@ -105,7 +107,9 @@ def without_supervisor(directory: Path) -> Iterator[None]:
 
     Raises:
         Held: one runs there.
+        Conflict: as `check_may_change`.
     """
+    check_may_change(directory)
     lock = directory / "supervisor.lock"
     with ExitStack() as stack:
         try:
@@ -245,6 +249,7 @@ def remove_location_file(name: str, *, ephemeral: bool = False) -> None:
     file = ephemeral_location_file(name) if ephemeral else location_file(name)
     for record in (file,) if ephemeral else (spare_location_file(name), file):
         with suppress(OSError):
+            check_may_write(record.parent)
             record.with_suffix(".link").unlink(missing_ok=True)
             record.unlink()
             _sync([] if ephemeral else [record.parent])

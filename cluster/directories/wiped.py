@@ -30,6 +30,7 @@ from conclave.cluster.directories.known_clusters import (
     holder,
     known_clusters,
 )
+from conclave.cluster.directories.lock import check_may_change
 from conclave.cluster.directories.removal import (
     deletable_paths,
     holds_cluster,
@@ -47,7 +48,9 @@ NOT_KEPT: Final = ("cluster.json", WIPED, "supervisor.lock", "sockets")
 
 
 def new_place(name: str, directory: Path, *, ephemeral: bool) -> Path:
-    """An unused path on the disk of the data. A temporary directory would not keep it."""
+    """An unused path on the disk of the data. A temporary directory would not keep it. Raises
+    like `check_may_change`, before the cluster is stopped for it."""
+    check_may_change(directory)
     parent = data_root() / name if ephemeral else directory
     if PLACE.fullmatch(parent.name):  # the cluster was brought back
         parent = parent.parent

@@ -15,7 +15,7 @@ import stat
 import struct
 from pathlib import Path
 
-from conclave.cluster.host.accounts import is_trusted, user_name
+from conclave.cluster.host.accounts import check_may_write, is_trusted, user_name
 from conclave.cluster.model.errors import Conflict
 
 FILE_MODE = 0o600
@@ -200,8 +200,9 @@ def make_folder(path: Path) -> None:
     """Create a folder and its missing parents, private under any umask.
 
     Raises:
-        OSError: the folder cannot be created.
+        OSError: the folder cannot be created, or root must not write to it.
     """
+    check_may_write(path)
     if os.path.isdir(path):
         return
     if not os.path.lexists(path.parent):

@@ -14,6 +14,7 @@ from typing import Any
 from zlib import crc32
 
 from conclave.atomic_file import replacing, sync_path
+from conclave.cluster.host.accounts import check_may_write
 from conclave.cluster.host.ownership import read_own
 
 SOCKET_PATH_MAX = 107
@@ -104,11 +105,18 @@ def runtime_root(environment: Mapping[str, str] = os.environ) -> Path:
     root = Path(directory, "conclave")
     if os.path.realpath(root) == os.path.realpath(data_root(environment)):
         root = root.with_name("conclave-run")
-    if directory and len(str(root)) + len(longest) <= SOCKET_PATH_MAX:
+    if directory and len(str(root)) + len(longest) <= SOCKET_PATH_MAX and not _would_take(root):
         return root
     data, usual = (os.path.realpath(data_root(each)) for each in (environment, {}))
     home = "" if data == usual else f"-{crc32(os.fsencode(data)):08x}"
     return Path(f"{account_runtime_root()}{home}")
+
+
+def _would_take(root: Path) -> bool:
+    """Whether root would create the directory that another account needs for its sockets."""
+    if os.geteuid() != 0 or os.path.lexists(root):
+        return False
+    return os.path.isdir(root.parent) and root.parent.stat().st_uid != 0
 
 
 def account_runtime_root() -> Path:
@@ -159,6 +167,7 @@ def parse_json(content: bytes) -> Any:
 
 def write_json(path: Path, document: Mapping[str, Any]) -> None:
     """Write a small JSON file atomically and durably."""
+    check_may_write(path.parent)
     with replacing(path, draft=path.with_suffix(".new")) as file:
         file.write(f"{json.dumps(document, indent=2)}\n".encode())
     sync_path(path.parent)

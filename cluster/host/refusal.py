@@ -21,7 +21,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from shlex import quote
 
-from conclave.cluster.host.accounts import user_name
+from conclave.cluster.host.accounts import as_owner, other_owner, user_name
 from conclave.cluster.host.disk_hints import cluster_at, has_clusters, or_elsewhere, remount
 from conclave.cluster.model.errors import ClusterError, Conflict, StartFailed, WaitTimeout
 
@@ -188,6 +188,8 @@ def refusal(error: OSError, path: Path) -> ClusterError:
 def explain(error: OSError, path: Path) -> tuple[str, str]:
     """The likely cause of a system error, and the next command. The cause may be ""."""
     path = Path(os.fsdecode(error.filename)) if isinstance(error.filename, str | bytes) else path
+    if error.errno in DENIED and (other := other_owner(path)) is not None:
+        return f"{user_name(other)} could not use the files that root would leave", as_owner(other)
     if error.errno in DENIED:
         place = first_inaccessible(path)
         owner = place.stat().st_uid

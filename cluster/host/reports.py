@@ -13,6 +13,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+from conclave.cluster.host.ownership import make_folder
 from conclave.cluster.host.places import data_root, read_json
 from conclave.cluster.model.names import NAME
 
@@ -52,7 +53,7 @@ def keep_reports(directory: Path) -> None:
         if not (path / REPORT).is_file():
             shutil.rmtree(path)
         elif archive != drills:
-            archive.mkdir(mode=0o700, parents=True, exist_ok=True)
+            make_folder(archive)
             shutil.move(path, _unused_path(archive / path.name))
     if not any(drills.iterdir()):
         drills.rmdir()

@@ -18,7 +18,7 @@ from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.client.interruption import add_response
 from conclave.cluster.client.launch import launch
 from conclave.cluster.directories.known_clusters import expect_down
-from conclave.cluster.directories.lock import claim
+from conclave.cluster.directories.lock import check_may_change, claim
 from conclave.cluster.directories.missing import check_location, check_no_stores
 from conclave.cluster.directories.removal import is_half_wiped
 from conclave.cluster.model.backup import RestoredSnapshot
@@ -106,6 +106,7 @@ class Stopped:
     def _commit(self, build: Callable[[Path], T]) -> T:
         """Build new stores in a scratch directory, and commit them."""
         site = self._site
+        check_may_change(self.data)  # before the long build
         scratch = Scratch(site.paths)
         try:
             with site.explaining(), scratch:
@@ -120,6 +121,7 @@ class Stopped:
 
     def _complete(self) -> Replaced:
         """Start the cluster, and wait until the committed stores serve."""
+        check_may_change(self.data)
         site, committed = self._site, intent.pending(self._site.paths)
         config = replace(site.config, name=self._client.name)
         if config.directory:

@@ -20,7 +20,7 @@ from conclave.cluster.model.recovery import Bump, OperationName, RecoveryPlan, R
 from conclave.cluster.operations.stores import aside, intent
 from conclave.cluster.operations.stores.releases import check_program, check_snapshot
 from conclave.cluster.operations.stores.revisions import bumped, highest_seen
-from conclave.cluster.operations.stores.scratch import Scratch, give_to_owner
+from conclave.cluster.operations.stores.scratch import Scratch
 from conclave.cluster.operations.stores.site import Site
 from conclave.cluster.operations.stores.survey import database_in, export_store, read_store, survey
 from conclave.cluster.operations.stores.survivor import Survey, choose, doubt, member_changes, plan
@@ -141,7 +141,7 @@ def prepare_first(site: Site, snapshot: SnapshotFile, folder: Path) -> None:
     record = intent.Intent(
         old=old, new=new, seed_digest=snapshot.digest, highest_revision=bump_to or revision
     )
-    _seal(site, folder, record)
+    _seal(folder, record)
 
 
 def bytes_for(site: Site, store_bytes: int) -> int:
@@ -275,15 +275,14 @@ def _record(
         result=result,
         highest_revision=max(_seen(site, found), planned["revision"]),
     )
-    _seal(site, folder, record)
+    _seal(folder, record)
     return result
 
 
-def _seal(site: Site, folder: Path, record: intent.Intent) -> None:
+def _seal(folder: Path, record: intent.Intent) -> None:
     """Make the stores durable, and then record their intent."""
     aside.sync_tree(folder)
     intent.write(folder, record)
-    give_to_owner(site.paths, *folder.rglob("*"), folder)
 
 
 def _uuid(node_folder: Path) -> str:

@@ -15,7 +15,8 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Final, Self
 
-from conclave.cluster.host.ownership import inner_folder
+from conclave.cluster.host.accounts import other_owner
+from conclave.cluster.host.ownership import FOLDER_MODE, inner_folder, is_foreign, not_ours
 from conclave.cluster.host.refusal import FULL, refusal
 from conclave.cluster.model.errors import ClusterError
 from conclave.cluster.settings.config import ClusterPaths
@@ -50,16 +51,33 @@ class Scratch:
 
     def _create(self) -> None:
         saved = self._paths.saved
-        inner_folder(saved)
-        give_to_owner(self._paths, saved)
+        if other_owner(self._paths.data) is None:
+            inner_folder(saved)
+            self._paths.config.stat()  # raises if the cluster was deleted meanwhile
+        else:
+            self._borrow(saved)
         sweep(self._paths)
         with _locked(saved, fcntl.LOCK_SH):
             self.path = Path(tempfile.mkdtemp(prefix=PREFIX, dir=saved))
             self._lock.enter_context(_locked(self.path, fcntl.LOCK_EX))
 
+    def _borrow(self, saved: Path) -> None:
+        """Root hands files to a running supervisor here, and reads copies of stores for a plan."""
+        with suppress(FileExistsError):
+            saved.mkdir(FOLDER_MODE)
+            give_to_owner(self._paths, saved)
+            self._lock.callback(_remove_if_empty, saved)
+        if is_foreign(saved):
+            raise not_ours(saved)
+
     def __exit__(self, *_: object) -> None:
         with self._lock:
             self.was_taken = not discard(self.path)
+
+
+def _remove_if_empty(folder: Path) -> None:
+    with suppress(OSError):
+        folder.rmdir()
 
 
 def discard(folder: Path) -> bool:

@@ -11,6 +11,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from conclave.cluster.client.client import ClusterClient
+from conclave.cluster.directories.lock import check_may_change
 from conclave.cluster.host.reports import DRILLS, LOCK
 from conclave.cluster.model.errors import Conflict
 from conclave.cluster.model.external import check_may_drill
@@ -66,6 +67,7 @@ def lock_cluster(client: ClusterClient) -> Iterator[Path]:
     status = client.status()
     check_may_drill(status)
     folder = Path(status["directory"], DRILLS)
+    check_may_change(folder)
     folder.mkdir(exist_ok=True, mode=0o700)
     try:
         claim = Claim(str(folder / LOCK))

@@ -33,6 +33,7 @@ from pathlib import Path
 from typing import Final
 
 from conclave.atomic_file import replacing
+from conclave.cluster.host.accounts import check_may_write
 from conclave.cluster.model.errors import Conflict
 from conclave.cluster.settings.certificate import (
     LOCAL_NAMES,
@@ -97,6 +98,7 @@ class PlaneFiles:
         Raises:
             OSError: they cannot be written.
         """
+        check_may_write(self.folder)
         if not self.folder.exists():
             self._make_folder(cluster)
         if not (self.folder / "front-proxy-ca.crt").exists():  # an existing directory may lack it
@@ -133,6 +135,7 @@ class PlaneFiles:
 
     def write(self, name: str, content: bytes) -> None:
         """Write a private file, or replace it."""
+        check_may_write(self.folder)
         with replacing(self.folder / name) as file:
             file.write(content)
 
