@@ -34,6 +34,7 @@ from conclave.cluster.operations import params as api
 from conclave.cluster.operations.access import Access
 
 if TYPE_CHECKING:
+    from conclave.cluster.operations.backups.before_compaction import SavedHistory
     from conclave.cluster.operations.backups.scheduled import Outcome
     from conclave.cluster.operations.backups.state import State
     from conclave.cluster.operations.changes.recorder import Report
@@ -134,16 +135,27 @@ def save_snapshot(access: Access, params: api.SaveSnapshot, cluster: str = "") -
         return save(member, path, compress=params.compress)
 
 
-def take_backup(access: Access, location: str, keep: int, encrypt_to: str) -> Outcome:
+def take_backup(
+    access: Access, location: str, keep: int, encrypt_to: str, *, before_compaction: bool
+) -> Outcome:
     """It reads no stores, because the user may be starting or repairing their nodes."""
     from conclave.cluster.operations.backups import scheduled
     from conclave.cluster.operations.backups.newest import newest
 
     os.nice(NICENESS)
     settings = scheduled.Settings(
-        access.running["cluster"], access.data, location, keep, encrypt_to
+        access.running["cluster"], access.data, location, keep, encrypt_to, before_compaction
     )
     return scheduled.take(partial(newest, access, stores=False), settings)
+
+
+def save_history(access: Access, directory: Path, encrypt_to: str) -> SavedHistory:
+    """As `take_backup`, to a directory of this machine, before a compaction."""
+    from conclave.cluster.operations.backups.before_compaction import save
+    from conclave.cluster.operations.backups.newest import newest
+
+    with newest(access, stores=False) as member:
+        return save(member, directory, encrypt_to)
 
 
 def record_changes(

@@ -4,20 +4,24 @@ import os
 import shutil
 import signal
 import time
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
 
 from conclave import Cluster
+from conclave.cluster.management.repair.ledger import EARLY_RETRY_S
 from conclave.cluster.management.repair.unattended import GLANCE_S, WAIT_S
 from conclave.node.client.etcd_client import CallFailed, EtcdClient
 from conclave.node.proto import rpc
 from conclave.tools.drill.run.cluster import lock_cluster
+from tests.blind.clients import running
 from tests.e2e.conftest import ENGINES
 from tests.support.etcd_choice import chosen_etcd
 from tests.support.home import at_home
 from tests.support.loopback_etcd import LoopbackEtcd
 from tests.support.polling import until
+from tests.support.s3_server import BUCKET, running_s3
 
 pytestmark = pytest.mark.e2e
 LONG = pytest.mark.long
@@ -109,6 +113,116 @@ def test_snapshot_before_a_compaction_is_a_scheduled_backup(home, tmp_path):
 
     assert (step["error"], Path(step["snapshot"]).parent) == ("", tmp_path / "backups")
     assert not (Path(client.status()["directory"]) / "snapshots").exists()
+
+
+@LONG
+@pytest.mark.parametrize("has_schedule", [False, True])
+def test_compaction_loses_no_revision_of_a_busy_cluster(home, tmp_path, has_schedule):
+    schedule = ["--backup-every=1s", "--backup-keep=1", f"--backup-to={tmp_path / 'backups'}"]
+    client = up(home, "1", QUOTA, *ENGINES["etcd"], *(schedule if has_schedule else ()))
+    with EtcdClient(client.status()["endpoints"]) as etcd:
+
+        def count(stop):
+            while not stop.wait(0.005):
+                etcd.put(rpc.PutRequest(key=b"counter"))
+
+        for _ in range(34):
+            etcd.put(rpc.PutRequest(key=b"big", value=os.urandom(100_000)))
+        with running([count]):
+            until(lambda: "quota-near" in str(client.health()["warnings"]), "the warning")
+            (step,) = client.repair()["performed"]
+            time.sleep(3)  # further backups
+
+    saved = home.document("snapshot", "status", step["snapshot"])["revision"]
+    home.done("kv", "get", "counter", f"--rev={saved}")
+    assert "1 changed" in home.done("kv", "restore", "big", "--rev=2", "--yes")
+
+
+@LONG
+@pytest.mark.parametrize("destination", ["directory", "silent S3"])
+def test_snapshot_stays_on_this_machine_while_the_destination_is_away(home, tmp_path, destination):
+    identity = pytest.importorskip("pyrage").x25519.Identity.generate()
+    (key := tmp_path / "key.txt").write_text(str(identity))
+    schedule = ["--backup-every=1h", f"--backup-encrypt-to={identity.to_public()}"]
+    with ExitStack() as stack:
+        if destination == "directory":
+            client = up(home, "1", QUOTA, *schedule, f"--backup-to={tmp_path / 'backups'}")
+            client.wait("event backup.saved")
+            (tmp_path / "backups").rename(tmp_path / "away")
+            (tmp_path / "backups").touch()
+        else:
+            server = stack.enter_context(running_s3(tmp_path / "s3"))
+            home.environment |= server.environment
+            client = up(home, "1", QUOTA, *schedule, f"--backup-to=s3://{BUCKET}/backups")
+            client.wait("event backup.saved")
+            stack.enter_context(server.paused())
+        home.done("kv", "put", "password", "a secret value")
+        fill(client, keys_count=2)
+
+        (step,) = client.repair()["performed"]
+
+        assert (step["error"], step["ms"] < 20_000) == ("", True)
+        home.done("kv", "put", "password", "wrong")
+        (file,) = (Path(client.status()["directory"]) / "snapshots").iterdir()
+        assert b"a secret value" not in file.read_bytes()
+        assert "--identity" in home("kv", "restore", "password", "--rev=2", "--yes").stderr
+        home.done("kv", "restore", "password", "--rev=2", f"--identity={key}", "--yes")
+    assert "a secret value" in home.done("kv", "get", "password")
+
+
+@LONG
+@pytest.mark.timeout(200)
+def test_compaction_that_was_given_up_resumes_when_the_destination_is_back(home, tmp_path):
+    backups = tmp_path / "backups"
+    client = up(home, "1", QUOTA, "--auto-repair", "--backup-every=5s", f"--backup-to={backups}")
+    client.wait("event backup.saved")
+    backups.rename(tmp_path / "away")
+    backups.touch()
+    (Path(client.status()["directory"]) / "snapshots").touch()
+    fill(client, keys_count=2)
+    until(lambda: events(client, "repair.abandoned"), "the alert", 120)
+    time.sleep(EARLY_RETRY_S + UNTOUCHED_S)
+    assert len(events(client, "repair.started")) == 3
+    assert "no snapshot was saved" in home("health").stdout
+
+    backups.unlink()
+    (tmp_path / "away").rename(backups)
+
+    client.wait("healthy", timeout_ms=40_000)
+
+
+@LONG
+@pytest.mark.parametrize("by", ["supervisor", "command"])
+def test_crashed_member_is_started_during_a_replacement(home, by):
+    client = up(home, "--leader=n1", *(["--auto-repair"] if by == "supervisor" else []))
+    leader, old_id = client.node("n1")["pid"], client.node("n2")["id"]
+    home.done("kill", "n2", "--lose-disk")
+    with home.start(*(["replace", "n2"] if by == "supervisor" else ["repair", "--yes"])) as command:
+        while {e["name"]: e["id"] for e in client.status()["nodes"]}.get("n2", old_id) == old_id:
+            assert command.poll() is None
+        os.kill(leader, signal.SIGKILL)
+
+        until(lambda: any(e["node"] == "n1" for e in events(client, "repair.finished")), "n1", 15)
+        command.communicate()
+
+    client.wait("healthy", timeout_ms=15_000)
+    assert [e["by"] for e in events(client, "repair.started") if e["action"] == "start"] == [by]
+
+
+@LONG
+@pytest.mark.timeout(200)
+def test_member_that_a_rolling_restart_has_stopped_is_left_to_it(home, tmp_path):
+    with LoopbackEtcd(tmp_path / "etcd", program=chosen_etcd().path) as etcd:
+        slowly = {"stop": f"{etcd.service('a')} stop; sleep 8"}
+        etcd.connect(home, changes={"a": slowly})
+        client = home.client("prod")
+        with home.start("restart", "a", "--rolling") as command:
+            until(lambda: client.node("a")["state"] == "exited", "the stop")
+
+            step = client.repair(dry_run=True)["steps"][0]
+            command.communicate()
+
+        assert (command.returncode, step["obstacle"]) == (0, "a running command has stopped it")
 
 
 @LONG

@@ -28,11 +28,15 @@ class Case:
     """Two hit different members, at the same time."""
     kills_supervisor: bool = False
     """It is killed soon after the first step has begun, and started again as systemd would."""
+    kills_leader: bool = False
+    """It is killed as soon as a replacement has removed its member."""
 
     @property
     def kind(self) -> str:
         if self.methods[1:]:
             return "two faults"
+        if self.kills_leader:
+            return "crash in a replace"
         return "killed supervisor" if self.kills_supervisor else self.methods[0]
 
     @property
@@ -52,5 +56,7 @@ def draw(seed: int, *, beyond: bool = False) -> Case:
         rows = ["crash", *(each for each in ("store", "space", "leader") if each != row)]
         second = chance.choice([e for e in ROWS[chance.choice(rows)] if e != "kill-majority"])
         return Case(seed, cluster, members, (first, second))
+    if twist < 0.45 and row == "store":
+        return Case(seed, cluster, members, (first,), kills_leader=True)
     # A new supervisor starts new nodes, which have none of the leader's faults.
     return Case(seed, cluster, members, (first,), twist > 0.8 and row != "leader")

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from pathlib import Path
 
+from conclave.cluster.management.repair.unattended import EXTERNAL_WAIT_S, WAIT_S
 from conclave.cluster.model.errors import ClusterError
 from conclave.node.client.etcd_client import ClientError
 from conclave.node.proto import rpc
@@ -42,7 +43,8 @@ class Result:
 
     def __str__(self) -> str:
         case, took = self.case, "FAILED" if self.seconds is None else f"{self.seconds:.1f} s"
-        methods = " + ".join([*case.methods, *["supervisor"] * case.kills_supervisor])
+        killed = {"supervisor": case.kills_supervisor, "leader": case.kills_leader}
+        methods = " + ".join([*case.methods, *(name for name in killed if killed[name])])
         words = [f"{case.seed:5} {case.cluster:9} {case.members} {methods:30} {took:>7}"]
         words += [", ".join(self.steps), *(f"HARM: {each}" for each in self.harms), self.note]
         return "  ".join(filter(None, words))
@@ -96,6 +98,8 @@ def _observe(cluster: Cluster, result: Result) -> None:
                 _await(lambda: bool(cluster.events("repair.started")), 0.0)
                 time.sleep(random.Random(case.seed).choice((0.0, 0.05, 0.2, 1.0)))
                 cluster.restart_supervisor()
+            if case.kills_leader:
+                _kill_leader(cluster, victims)
             ended_s = _await(lambda: _has_ended(cluster, case, victims, slow), CALM_S)
             result.note = "" if ended_s else _state(cluster)
         if ended_s and slow and not _await(lambda: _is_healthy(cluster), 0.0):
@@ -119,6 +123,15 @@ def _cause(cluster: Cluster, case: Case, slowness: ExitStack) -> tuple[dict[str,
         slowness.enter_context(faults.slow_down(cluster.pid(leader), method, chance))
     faults.hit_members(cluster, victims := dict(zip(names, ending, strict=False)), chance)
     return victims, leader * bool(slowing)
+
+
+def _kill_leader(cluster: Cluster, victims: dict[str, str]) -> None:
+    """Kill it during the replacement, and add it to the victims."""
+    _await(lambda: bool(cluster.events("member.removed")), 0.0)
+    leader = cluster.client.status()["leader"]
+    name = next(e for e in (leader, *cluster.endpoints) if e is not None and e not in victims)
+    faults.hit_members(cluster, {name: "kill"}, random.Random())
+    victims[name] = "kill"
 
 
 def _await(holds: Callable[[], bool], for_s: float) -> float | None:
@@ -177,7 +190,9 @@ def _check(cluster: Cluster, result: Result, writer: Writer, victims: dict[str, 
     if begun and not case.kills_supervisor and not case.needs_person:
         first_s = datetime.fromisoformat(begun[0]["ts"]).timestamp()
         result.gap_s = writer.longest_gap_s(first_s, time.time())
-        if result.gap_s > GAP_S_MAX and OF_SPACE.isdisjoint(case.methods):
+        waits_s = EXTERNAL_WAIT_S if case.cluster == "connected" else WAIT_S
+        gap_s_max = GAP_S_MAX + (waits_s if case.kills_leader else 0.0)
+        if result.gap_s > gap_s_max and OF_SPACE.isdisjoint(case.methods):
             harms.append(f"no write for {result.gap_s:.1f} s")
     if result.seconds is None or case.methods[0] == "lose-majority":
         return

@@ -15,10 +15,11 @@ from math import inf
 from typing import TYPE_CHECKING, Final
 
 from conclave.cluster.host import boot_clock
+from conclave.cluster.host.deadline import Deadline
 from conclave.cluster.management.data.backup_verifier import BackupVerifier
 from conclave.cluster.management.data.change_recording import ChangeRecording
 from conclave.cluster.model.document import BackupsDocument, StatusDocument
-from conclave.cluster.model.errors import ClusterError
+from conclave.cluster.model.errors import ClusterError, WaitTimeout
 from conclave.cluster.model.hints import AS_ROOT, for_cluster
 from conclave.cluster.operations import jobs
 from conclave.cluster.operations.worker import Worker
@@ -29,6 +30,7 @@ from conclave.cluster.supervisor.supervisor import Supervisor
 if TYPE_CHECKING:
     from conclave.cluster.engine.comparer import Comparer
     from conclave.cluster.model.backup import ListedSnapshot
+    from conclave.cluster.operations.backups.before_compaction import SavedHistory
 
 LOOK_S: Final = 0.1
 IDLE_LOOK_S: Final = 0.5
@@ -109,6 +111,7 @@ class BackupSchedule:
         self._comparer = comparer
         self._supervisor = supervisor
         self._data = paths.data
+        self._snapshots = paths.snapshots
         self._worker = worker
         self._await_login = await_login
         self._changes = ChangeRecording(supervisor, paths.data, worker, await_login, status)
@@ -189,22 +192,32 @@ class BackupSchedule:
             self._note(f"{text}: {found['error'] or 'the last changes were not saved in time'}")
         return False
 
-    async def take_now(self) -> str:
-        """Take a backup ahead of the schedule, and return its path.
+    async def take_now(self, deadline: Deadline) -> SavedHistory:
+        """Take a backup ahead of the schedule, which stays for the history that it has.
 
         Raises:
             ClusterError: it has failed, or no majority has confirmed its data.
+            WaitTimeout: it has made no progress until the deadline, and goes on.
         """
         self._follow_settings()
-        if self._attempt is not None and not self._attempt.done():  # it may lack the last writes
-            await asyncio.wait([self._attempt])
-        self._may_repeat = False
-        self._attempt = asyncio.create_task(self._take())
-        await asyncio.wait([attempt := self._attempt])
+        try:
+            async with deadline.enforced():
+                while self._attempt is not None and not self._attempt.done():
+                    await asyncio.wait([self._attempt])  # it may lack the last writes
+                self._may_repeat = False
+                self._attempt = attempt = asyncio.create_task(self._take(before_compaction=True))
+                await asyncio.wait([attempt])
+        except TimeoutError:
+            raise WaitTimeout(f"the backup to {self._directory} has {deadline.expiry}") from None
         if attempt.cancelled() or attempt.exception() or self._error or self._newest is None:
-            reason = self._error or "it was interrupted"
-            raise ClusterError(f"cannot take a backup: {reason}", hint=self._hint)
-        return self._newest["path"]
+            raise ClusterError(self._error or "the backup was interrupted", hint=self._hint)
+        return {"path": self._newest["path"], "revision": self._newest["revision"]}
+
+    async def take_locally(self) -> SavedHistory:
+        """As `take_now`, but to the data directory. It needs no schedule."""
+        await self._await_login("backup")
+        encrypt_to = self._supervisor.config.backup_encrypt_to
+        return await self._worker.run(jobs.save_history, self._snapshots, encrypt_to)
 
     def _can_save(self) -> bool:
         """Whether it is worth waiting for the recorder, and for the snapshot that it needs."""
@@ -247,7 +260,7 @@ class BackupSchedule:
         if self._error:
             return self._error, self._hint
         if failure is not None:
-            return _text_of(failure), self._hint_for(failure)
+            return text_of(failure), self._hint_for(failure)
         if report and report["error"]:
             text = f"cannot write the changes to {self._directory}: {report['error']}"
             return text, "make it writable again; the recorder keeps trying"
@@ -301,7 +314,7 @@ class BackupSchedule:
     def _processes(self) -> list[object]:
         return [(node.pid, node.state) for node in self._supervisor.nodes]
 
-    async def _take(self) -> None:
+    async def _take(self, *, before_compaction: bool = False) -> None:
         """An attempt that a restart of nodes has interrupted is repeated once before it counts."""
         began_s, times, processes = boot_clock.now_s(), self._times, self._processes()
         may_repeat, self._may_repeat = self._may_repeat, True
@@ -309,7 +322,9 @@ class BackupSchedule:
             await self._await_login("backup")
             config = self._supervisor.config
             settings = self._directory, config.backup_keep, config.backup_encrypt_to
-            outcome = await self._worker.run(jobs.take_backup, *settings)
+            outcome = await self._worker.run(
+                jobs.take_backup, *settings, before_compaction=before_compaction
+            )
         except (ClusterError, OSError) as error:
             if may_repeat and self._processes() != processes:
                 self._may_repeat = False
@@ -344,7 +359,7 @@ class BackupSchedule:
         if self._supervisor.closing:
             return
         self._failures += 1
-        self._error, self._hint = _text_of(error), self._hint_for(error)
+        self._error, self._hint = text_of(error), self._hint_for(error)
         self._supervisor.events.append("backup.failed", reason=self._error, hint=self._hint)
 
     def _hint_for(self, error: ClusterError) -> str:
@@ -359,5 +374,6 @@ class BackupSchedule:
         return "" if is_useless else for_cluster(config.name, hint)
 
 
-def _text_of(error: ClusterError) -> str:
+def text_of(error: ClusterError) -> str:
+    """The message of an error, with its cause."""
     return ": ".join(filter(None, (error.message, error.data.get("cause"))))

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import asyncio
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from typing import Final
@@ -27,39 +28,108 @@ STARTS_MAX: Final = 3
 """Any other step is tried once."""
 WORK_MS: Final = 60_000
 """The longest wait for a member that starts, or for an unfinished operation."""
+GLANCE_S: Final = 0.25
 
 
 async def repair(
     commands: Commands, survey: Survey, performer: Performer, params: Repair
 ) -> RepairDocument:
     """Perform the steps that are possible, until none is left or the caller has gone."""
-    name, performed = commands.supervisor.config.name, list[PerformedStep]()
+    name = commands.supervisor.config.name
     if not (commands.supervisor.config.capabilities.repairs or params.dry_run):
         raise only_observed("repair", name)
 
-    def may_perform(step: Step) -> bool:
-        is_wanted = params.steps is None or step.id in params.steps
-        return is_wanted and not _with_failures(step, performed).obstacle
-
-    async with performer.lock:
-        while True:
-            await _settle(commands, survey, performed)
-            look = await survey.look(may_perform, is_thorough=not performed and not params.steps)
-            possible = [*filter(may_perform, look.steps)]
-            if params.dry_run or not possible or caller_has_left():
-                break
-            batch = batch_of(possible, look.situation)
-            performed += await performer.perform(batch, look.situation, "command")
+    run = _Run(commands, survey, performer, params)
+    look = await run.perform_all()
     health, hints = commands.supervisor.health.look(), Hints(look.situation, name)
-    steps = [_with_failures(each, performed) for each in look.steps]
+    steps = [run.with_obstacle(each, look) for each in look.steps]
     steps += _remaining(look, health, has_faults=bool(commands.supervisor.faults.documents()))
     return {
         "schema": REPAIR_SCHEMA,
         "cluster": name,
-        "performed": performed,
+        "performed": run.performed,
         "steps": [hints.document(each) for each in steps],
         "health": health,
     }
+
+
+class _Run:
+    """The steps of one command."""
+
+    def __init__(
+        self, commands: Commands, survey: Survey, performer: Performer, params: Repair
+    ) -> None:
+        self._commands = commands
+        self._survey = survey
+        self._performer = performer
+        self._params = params
+        self.performed: list[PerformedStep] = []
+
+    def with_obstacle(self, step: Step, look: Look) -> Step:
+        """Add the obstacles that come from this command, or from another one."""
+        step = _with_failures(step, self.performed)
+        if step.action != "start" or step.obstacle:
+            return step
+        return replace(step, obstacle=self._performer.start_obstacle(step, look.situation) or "")
+
+    async def perform_all(self) -> Look:
+        """Return the last look. While another repair runs, only starts are performed."""
+        while self._performer.lock.locked():
+            report("waiting for another repair", 0)
+            look = await self._look_for_starts(self._is_wanted)
+            if caller_has_left() or (look and self._params.dry_run):
+                return look or self._survey.glance()
+            if look:
+                await self._start(look, self._is_wanted)
+            await asyncio.sleep(GLANCE_S)
+        async with self._performer.lock:
+            while True:
+                await _settle(self._commands, self._survey, self._performer, self.with_obstacle)
+                is_thorough = not self.performed and not self._params.steps
+                look = await self._survey.look(self._is_wanted, is_thorough=is_thorough)
+                possible = self._possible(look, self._is_wanted)
+                if self._params.dry_run or not possible or caller_has_left():
+                    return look
+                await self._perform(batch_of(possible, look.situation), look)
+
+    def _is_wanted(self, step: Step) -> bool:
+        is_listed = self._params.steps is None or step.id in self._params.steps
+        return is_listed and not _with_failures(step, self.performed).obstacle
+
+    def _possible(self, look: Look, is_wanted: Callable[[Step], bool]) -> list[Step]:
+        return [e for e in look.steps if is_wanted(e) and not self.with_obstacle(e, look).obstacle]
+
+    def _starts(self, look: Look, is_wanted: Callable[[Step], bool]) -> list[Step]:
+        return [each for each in self._possible(look, is_wanted) if each.action == "start"]
+
+    async def _look_for_starts(self, is_wanted: Callable[[Step], bool]) -> Look | None:
+        """None = no start is possible."""
+        if not self._starts(self._survey.glance(), is_wanted):
+            return None
+        look = await self._survey.look(is_wanted)
+        return look if self._starts(look, is_wanted) else None
+
+    async def _start(self, look: Look, is_wanted: Callable[[Step], bool]) -> None:
+        starts = self._starts(look, is_wanted)
+        self.performed.extend(await self._performer.perform(starts, look.situation, "command"))
+
+    async def _perform(self, batch: list[Step], before: Look) -> None:
+        """A member that crashes meanwhile is started, because the step may be waiting for it."""
+        known = {each.node for each in before.steps if each.action != "transfer"}
+
+        def has_crashed(step: Step) -> bool:
+            return step.node not in known and not step.is_intended
+
+        work = asyncio.create_task(self._performer.perform(batch, before.situation, "command"))
+        try:
+            while not (await asyncio.wait([work], timeout=GLANCE_S))[0]:
+                if not caller_has_left() and (look := await self._look_for_starts(has_crashed)):
+                    await self._start(look, has_crashed)
+        except asyncio.CancelledError:
+            work.cancel()
+            raise
+        finally:
+            self.performed.extend(await work)
 
 
 def _with_failures(step: Step, performed: Sequence[PerformedStep]) -> Step:
@@ -72,17 +142,23 @@ def _with_failures(step: Step, performed: Sequence[PerformedStep]) -> Step:
     return replace(step, obstacle="the step has failed", advice=tries[-1]["hint"])
 
 
-async def _settle(commands: Commands, survey: Survey, performed: Sequence[PerformedStep]) -> None:
+async def _settle(
+    commands: Commands,
+    survey: Survey,
+    performer: Performer,
+    with_obstacle: Callable[[Step, Look], Step],
+) -> None:
     """Give elections, starts and operations the time to end. Otherwise they look like problems."""
     supervisor = commands.supervisor
     calm_ms = supervisor.events.now_ms() + supervisor.health.limits.commit_ms
 
     def is_settled() -> bool:
         look = survey.glance()
-        now, steps = look.situation, [_with_failures(each, performed) for each in look.steps]
+        now, steps = look.situation, [with_obstacle(each, look) for each in look.steps]
         if caller_has_left() or any(not e.obstacle or e.action == "recover" for e in steps):
             return True
-        if now.unfinished or any(each.condition == "starting" for each in now.members):
+        is_starting = any(each.condition == "starting" for each in now.members)
+        if now.unfinished or is_starting or performer.starting:
             return False
         stuck = {each.node for each in steps}
         is_well = all(each.condition == "healthy" or each.name in stuck for each in now.members)

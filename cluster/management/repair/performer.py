@@ -5,15 +5,14 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
-from datetime import UTC, datetime
-from pathlib import Path
-from typing import Any, Final, Literal
+from typing import Any, Literal
 
 from conclave.cluster.diagnosis.steps.choice import Step
 from conclave.cluster.diagnosis.steps.hints import Hints
 from conclave.cluster.diagnosis.steps.situation import Situation
-from conclave.cluster.host.ownership import make_folder
-from conclave.cluster.management.data.backup_schedule import BackupSchedule
+from conclave.cluster.management.data.backup_schedule import BackupSchedule, text_of
+from conclave.cluster.management.repair.history import save_history
+from conclave.cluster.management.repair.stops import Stops
 from conclave.cluster.model.errors import ClusterError, Stopping
 from conclave.cluster.model.hints import for_cluster
 from conclave.cluster.model.repair import PerformedStep
@@ -22,7 +21,6 @@ from conclave.progress import report
 
 Call = Callable[[str, Mapping[str, Any]], Awaitable[Mapping[str, Any]]]
 """Runs a management command."""
-SNAPSHOTS_KEPT: Final = 2
 
 
 def batch_of(steps: Sequence[Step], now: Situation) -> list[Step]:
@@ -38,17 +36,44 @@ def batch_of(steps: Sequence[Step], now: Situation) -> list[Step]:
 
 
 class Performer:
-    """The steps of one cluster. A caller holds `lock` from its look to the end of its step."""
+    """The steps of one cluster. A caller holds `lock` from its look to the end of its step.
+
+    A start needs no lock, because the step that has it may be waiting for that member.
+
+    Args:
+        is_busy: whether a command or an operation is changing the cluster.
+    """
 
     def __init__(
-        self, supervisor: Supervisor, call: Call, backups: BackupSchedule, snapshots: Path
+        self,
+        supervisor: Supervisor,
+        call: Call,
+        backups: BackupSchedule,
+        stops: Stops,
+        is_busy: Callable[[], bool],
     ) -> None:
-        """`snapshots` is the directory for a cluster without scheduled backups."""
         self._supervisor = supervisor
         self._call = call
         self._backups = backups
-        self._snapshots = snapshots
+        self._stops = stops
+        self.is_busy = is_busy
         self.lock = asyncio.Lock()
+        self.starting: set[str | None] = set()
+        """The members whose start is being performed."""
+
+    def start_obstacle(self, step: Step, now: Situation) -> str | None:
+        """Why the member of a start is in the hands of another command; None = it is not."""
+        if self._supervisor.stores_in_use:
+            return "a recovery or a restore is unfinished"
+        if step.node in self.starting:
+            return "another repair is starting it"
+        if not self.is_busy():
+            return None
+        if step.node is not None and step.node in self._stops:
+            return "a running command has stopped it"
+        if now.unfinished and all(each.name != step.node for each in now.voters):
+            return now.unfinished  # a change of the members starts its own learner
+        return None
 
     async def perform(
         self, batch: Sequence[Step], now: Situation, by: Literal["command", "supervisor"]
@@ -65,9 +90,14 @@ class Performer:
             events.append("repair.started", step.node, **facts)
         report(", ".join(step.id for step in batch), 0)
         began_ms, snapshot, failure = events.now_ms(), "", None
+        starting = {each.node for each in batch if each.action == "start"}
+        self.starting |= starting
         try:
             if batch[0].action == "compact":
-                snapshot = await self._save_snapshot()
+                saved = await save_history(self._backups)
+                snapshot = saved["path"]
+                # Clients may have written since, and those revisions are in no snapshot.
+                await self._call("compact", {"revision": saved["revision"]})
             await self._run(batch, now)
         except Stopping:
             raise
@@ -75,6 +105,8 @@ class Performer:
             failure = error
         except OSError as error:
             failure = ClusterError(str(error), hint="conclave doctor")
+        finally:
+            self.starting -= starting
         ms, results = round(events.now_ms() - began_ms, 3), list[PerformedStep]()
         for step in batch:
             reason, document = _error_of(step, failure), Hints(now, name).document(step)
@@ -101,24 +133,11 @@ class Performer:
             case "disarm":
                 await self._call("alarm.disarm", {"force": now.has_corrupt_alarm})
             case "compact" | "defrag":
-                if step.action == "compact":
-                    await self._call("compact", {})
                 await self._call("defrag", {"nodes": ["running"]})
                 if now.space is not None and now.space.has_alarm:
                     await self._call("alarm.disarm", {})
             case _:
                 raise AssertionError(f"{step.id} always has an obstacle")
-
-    async def _save_snapshot(self) -> str:
-        """Scheduled backups have the place and the encryption that the user has chosen."""
-        if self._supervisor.config.backup_every_ms:
-            return await self._backups.take_now()
-        make_folder(self._snapshots)
-        path = self._snapshots / f"before-compaction-{datetime.now(UTC):%Y%m%dT%H%M%SZ}.db"
-        await self._call("snapshot.save", {"path": str(path)})
-        for old in sorted(self._snapshots.glob("before-compaction-*.db"))[:-SNAPSHOTS_KEPT]:
-            await asyncio.to_thread(old.unlink)
-        return str(path)
 
 
 def _healthiest(now: Situation) -> str:
@@ -131,4 +150,4 @@ def _error_of(step: Step, failure: ClusterError | None) -> str:
         return ""
     if step.action in ("start", "replace") and "failed" in failure.data:
         return str(failure.data["failed"].get(step.node, ""))
-    return failure.message
+    return text_of(failure)

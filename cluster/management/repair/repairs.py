@@ -4,6 +4,7 @@ their first use, because most clusters are never repaired."""
 from __future__ import annotations
 
 import asyncio
+import os
 from collections.abc import Callable
 from contextlib import suppress
 from functools import cached_property
@@ -17,6 +18,7 @@ from conclave.cluster.management.commands import Commands, Result
 from conclave.cluster.management.data.backup_schedule import BackupSchedule
 from conclave.cluster.management.diagnosis_commands import DiagnosisCommands
 from conclave.cluster.management.params import Health, PauseRepairs, Repair
+from conclave.cluster.management.repair.stops import Stops
 from conclave.cluster.model.document import HealthWarning
 from conclave.cluster.model.errors import ClusterError, Conflict
 from conclave.cluster.model.params import Params
@@ -33,6 +35,7 @@ if TYPE_CHECKING:
     from conclave.cluster.measurement.access import Access
 
 SETTING_POLL_S: Final = 1.0
+PRUNE_S: Final = 3_600.0
 
 
 class Repairs:
@@ -60,10 +63,25 @@ class Repairs:
         self._comparer = comparer
         self._access = access
         self._job_access = job_access
+        self._stops = Stops(self._supervisor.events)
         commands.register(repair=self._repair, repair_pause=self._pause, repair_resume=self._resume)
 
     async def run(self) -> None:
-        """Follow the setting, which `up --rolling` can change, until cancelled."""
+        """The work in the background, until cancelled."""
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(self._follow_setting())
+            tasks.create_task(self._prune_snapshots())
+
+    async def _prune_snapshots(self) -> None:
+        while True:
+            await asyncio.sleep(PRUNE_S)
+            if os.path.isdir(self._paths.snapshots):
+                from conclave.cluster.operations.backups.before_compaction import prune
+
+                await asyncio.to_thread(prune, self._paths.snapshots)
+
+    async def _follow_setting(self) -> None:
+        """`up --rolling` can change it."""
         while True:
             if self._supervisor.config.auto_repair:
                 await self._unattended.run()
@@ -113,7 +131,7 @@ class Repairs:
     def _performer(self) -> Performer:
         from conclave.cluster.management.repair.performer import Performer
 
-        return Performer(self._supervisor, self._call, self._backups, self._paths.snapshots)
+        return Performer(self._supervisor, self._call, self._backups, self._stops, self._is_busy)
 
     @cached_property
     def _unattended(self) -> Unattended:
@@ -123,10 +141,13 @@ class Repairs:
             self._supervisor,
             self._survey,
             self._performer,
-            self._paths.repairs,
-            lambda: self._commands.is_changing or not self._turns.is_idle,
+            self._paths,
+            self._backups,
             self._has_drill,
         )
+
+    def _is_busy(self) -> bool:
+        return self._commands.is_changing or not self._turns.is_idle
 
     async def _has_drill(self) -> bool:
         """A drill locks a file of its cluster. With a target file, it locks a key instead."""

@@ -9,7 +9,7 @@ import fcntl
 import glob
 import os
 import tempfile
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from itertools import chain, count
 from pathlib import Path
@@ -99,6 +99,30 @@ def write(
             os.replace(unfinished, path)
             sync_names(path.parent)
     return summary, warnings
+
+
+def write_new(
+    pieces: Iterable[bytes],
+    directory: Path,
+    name_of: Callable[[SnapshotFile], str],
+    encrypt_to: str,
+) -> tuple[Path, Summary]:
+    """Write a snapshot under a name that depends on its content, in a block of `writing`. With
+    `encrypt_to`, the plain copy never has a name."""
+    with _unfinished(directory, "new.") as (file, unfinished):
+        if encrypt_to:
+            with tempfile.TemporaryFile(dir=directory) as plain:
+                snapshot, summary = _receive(pieces, plain, directory)
+                check_room("the encrypted snapshot", directory, summary.size_bytes)
+                plain.seek(0)
+                encrypt(plain, file, encrypt_to)
+        else:
+            snapshot, summary = _receive(_written_back(pieces, file.fileno()), file, directory)
+        file.flush()
+        os.fsync(file.fileno())
+        os.replace(unfinished, path := directory / name_of(snapshot))
+    sync_names(directory)
+    return path, summary
 
 
 def hold(pieces: Iterable[bytes]) -> tuple[SnapshotFile, Summary]:

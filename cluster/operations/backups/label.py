@@ -59,6 +59,8 @@ class Label(msgspec.Struct, frozen=True, kw_only=True):
     quorum: bool
     recording: str = ""
     """The one that was running when the snapshot was taken; "" = none."""
+    before_compaction: bool = False
+    """A repair has taken it. It may be the only copy of the history that was then compacted."""
 
     def header(self) -> bytes:
         """The beginning of the gzip file."""

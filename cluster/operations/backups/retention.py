@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from datetime import datetime
-from typing import Final
+from typing import Final, NamedTuple
 
 from conclave.cluster.operations.backups.label import Backup, Label
 from conclave.cluster.operations.changes.layout import ChangeFile, current
@@ -22,6 +22,30 @@ NEWEST: Final = 3
 """These stay too, and so an older backup needs at least as many successors."""
 CHANGES_BYTES_MAX: Final = 8 << 30
 """Beyond that, the oldest changes go early. Those since the newest backup always stay."""
+HISTORY_S: Final = 7 * DAY_S
+"""A snapshot from before the compaction of a repair stays for this long."""
+HISTORY_BYTES_MAX: Final = 8 << 30
+"""Beyond that, the oldest of those go early."""
+HISTORY_S_MIN: Final = HOUR_S
+"""None goes earlier. A person needs that time to notice a wrong write."""
+
+
+class Kept(NamedTuple):
+    """A snapshot from before a compaction."""
+
+    path: str
+    time_s: float
+    size_bytes: int
+
+
+def expired(kept: Sequence[Kept], now_s: float, bytes_max: int = HISTORY_BYTES_MAX) -> set[str]:
+    """The paths of those that have stayed long enough. `kept` has the oldest first."""
+    total_bytes, result = 0, set[str]()
+    for each in reversed(kept):
+        total_bytes += each.size_bytes
+        if now_s - each.time_s > (HISTORY_S if total_bytes <= bytes_max else HISTORY_S_MIN):
+            result.add(each.path)
+    return result
 
 
 def expendable(found: Iterable[Backup], newest: Backup, keep: int) -> list[Backup]:
@@ -34,7 +58,7 @@ def expendable(found: Iterable[Backup], newest: Backup, keep: int) -> list[Backu
         newest: a backup that was just verified on disk. Later ones are ignored.
     """
     tip, series = newest.label, _series(found, newest)
-    stay = set() if keep else _thinned(series)
+    stay = _with_history(series) | (set() if keep else _thinned(series))
     later, result = Counter([_worth(tip)]), list[Backup]()
     for each in reversed(series[:-1]):
         worth = _worth(each.label)
@@ -84,6 +108,16 @@ def _series(found: Iterable[Backup], newest: Backup) -> list[Backup]:
         and not each.is_damaged
     ]
     return [*sorted(earlier, key=lambda each: each.label.sequence), newest]
+
+
+def _with_history(series: list[Backup]) -> set[str]:
+    """The paths of the backups that stay for the history which a repair has compacted."""
+    kept = [
+        Kept(each.path, _seconds(each.label), each.file_bytes)
+        for each in series
+        if each.label.before_compaction
+    ]
+    return {each.path for each in kept} - expired(kept, _seconds(series[-1].label))
 
 
 def _thinned(series: list[Backup]) -> set[str]:

@@ -64,6 +64,8 @@ class Settings(NamedTuple):
     location: str
     keep: int
     encrypt_to: str = ""
+    before_compaction: bool = False
+    """As in `Label`."""
 
 
 class Outcome(TypedDict):
@@ -195,6 +197,7 @@ class _Series:
             sha256=summary.sha256,
             quorum=not doubt,
             recording=self._recording,
+            before_compaction=settings.before_compaction,
         )
         added = files.add(snapshot, label, self._destination, self._scratch, settings.encrypt_to)
         self.found.append(added)
@@ -202,6 +205,8 @@ class _Series:
 
     def _could_stand_in(self, previous: Backup, summary: Summary) -> bool:
         label, is_encrypted = previous.label, bool(self._settings.encrypt_to)
+        if self._settings.before_compaction:  # the file needs that mark, and the present time
+            return False
         wanted = (True, summary.keys, self._recording, is_encrypted)
         return (label.quorum, label.keys, label.recording, bool(previous.file_sha256)) == wanted
 

@@ -7,6 +7,7 @@ with closing(KeyRestore(client, request, status)) as restore:
 
 from __future__ import annotations
 
+import os
 import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, nullcontext, suppress
@@ -37,6 +38,7 @@ from conclave.cluster.model.restored_keys import (
     RestoredKeys,
     RevisionAt,
 )
+from conclave.cluster.operations.backups.label import BACKUP_NAME
 from conclave.cluster.operations.backups.state import State
 from conclave.cluster.operations.keys import backup_choice
 from conclave.cluster.operations.keys.objects import deletion, order
@@ -95,7 +97,9 @@ class KeyRestore:
         if state is not None:
             self._warnings += state.warnings
             self._source, at = backup_choice.source_name(state), backup_choice.revision_at(state)
-            source = {"snapshot": request.snapshot or LATEST, "revision": state.facts["revision"]}
+            is_scheduled = BACKUP_NAME.fullmatch(os.path.basename(state.facts["path"]))
+            snapshot = request.snapshot or (LATEST if is_scheduled else state.facts["path"])
+            source = {"snapshot": snapshot, "revision": state.facts["revision"]}
             request = msgspec.structs.replace(request, **source)
         client.keep_logged_in()  # a token may expire during a long restore
         self._request, self._status, self._at = request, status, at

@@ -1,7 +1,7 @@
 """The pause and the limits of automatic repairs."""
 
 from conclave.cluster.diagnosis.steps.choice import Step
-from conclave.cluster.management.repair.ledger import PERIOD_S, Ledger
+from conclave.cluster.management.repair.ledger import ALL_ATTEMPTS_MAX, PERIOD_S, RETRY_S, Ledger
 
 REPLACE = Step(action="replace", node="n2", finding="")
 
@@ -24,3 +24,42 @@ def test_unreadable_file_counts_as_a_pause(tmp_path):
     (tmp_path / "repairs.json").write_text("{")
 
     assert Ledger.read(tmp_path / "repairs.json").is_paused(0)
+
+
+def at_limit(error):
+    ledger = Ledger()
+    for at_s in (0, 1, 2):
+        ledger.note_attempt(REPLACE, at_s)
+    ledger.abandoned.append(REPLACE.id)
+    ledger.errors = {REPLACE.id: error} if error else {}
+    return ledger
+
+
+def test_failed_step_is_retried_after_a_pause_or_an_improvement():
+    ledger = at_limit("the disk is full")
+
+    assert not ledger.may_retry(REPLACE, 60, has_improved=False)
+    assert ledger.may_retry(REPLACE, 60, has_improved=True)
+    assert ledger.may_retry(REPLACE, 2 + RETRY_S, has_improved=False)
+
+
+def test_problem_that_keeps_returning_is_not_retried():
+    assert not at_limit(None).may_retry(REPLACE, 2 * PERIOD_S, has_improved=False)
+
+
+def test_retries_have_a_limit_although_the_circumstances_keep_improving():
+    ledger = at_limit("the disk is full")
+    for at_s in range(3, int(PERIOD_S)):
+        if ledger.may_retry(REPLACE, at_s, has_improved=True):
+            ledger.note_attempt(REPLACE, at_s)
+
+    assert ledger.count(REPLACE, PERIOD_S - 1) == ALL_ATTEMPTS_MAX
+
+
+def test_successful_retry_is_the_first_attempt_of_a_new_limit():
+    ledger = at_limit("the disk is full")
+    ledger.note_attempt(REPLACE, 400)
+
+    ledger.note_recovery(REPLACE)
+
+    assert (ledger.count(REPLACE, 401), ledger.is_at_limit(REPLACE, 401)) == (1, False)

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from conclave.cluster.operations.backups.label import Backup, Label
 from conclave.cluster.operations.backups.retention import (
     CHANGES_BYTES_MAX,
+    HISTORY_BYTES_MAX,
     expendable,
     expendable_changes,
 )
@@ -178,3 +179,26 @@ def test_changes_beyond_their_limit_go_early():
     directory.hourly(20)
 
     assert (len(directory.backups), len(directory.changes)) == (20, 4)
+
+
+@pytest.mark.parametrize("keep", [0, 1])
+@pytest.mark.parametrize(
+    ("age", "file_bytes", "stays"),
+    [
+        (timedelta(days=6), 1, True),
+        (timedelta(days=8), 1, False),
+        (timedelta(minutes=50), HISTORY_BYTES_MAX + 1, True),
+        (timedelta(minutes=70), HISTORY_BYTES_MAX + 1, False),
+    ],
+)
+def test_backup_before_a_compaction_stays_within_its_bounds(keep, age, file_bytes, stays):
+    began = datetime(2027, 1, 5, tzinfo=UTC)
+    times = [began, began, *[began + age] * 4]
+    found = [
+        each._replace(label=replace(each.label, time=time.isoformat()))
+        for each, time in zip(backups("aaaaaa"), times, strict=True)
+    ]
+    label = replace(found[1].label, before_compaction=True)
+    found[1] = found[1]._replace(label=label, file_bytes=file_bytes)
+
+    assert (found[1] not in expendable(found, found[-1], keep)) == stays
