@@ -19,6 +19,7 @@ from dataclasses import dataclass, field
 from itertools import combinations, pairwise, permutations
 from typing import Final, Literal, NamedTuple, TypeAlias
 
+from conclave.cluster.model.quorum import quorum_of
 from conclave.cluster.observe.observation import Alarm, Observation
 from conclave.wording import listed
 
@@ -113,7 +114,7 @@ class Comparison:
 
 def decide(readings: Mapping[str, Reading], voters: Collection[str]) -> Comparison:
     """Compare the members that have responded. `voters` are all, also those without a reading."""
-    quorum, present = len(voters) // 2 + 1, sorted(readings.keys() & voters)
+    quorum, present = quorum_of(len(voters)), sorted(readings.keys() & voters)
     pairs = permutations(sorted(readings), 2)
     conflicts = {(a, b): found for a, b in pairs if (found := _conflict(readings[a], readings[b]))}
     majorities = [

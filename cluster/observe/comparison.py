@@ -18,6 +18,7 @@ from contextlib import ExitStack, closing
 from dataclasses import replace
 from typing import Final, NamedTuple, TypeVar
 
+from conclave.cluster.model.quorum import quorum_of
 from conclave.cluster.observe.agreement import NO_MAJORITY, Comparison, Hash, Reading, decide
 from conclave.cluster.observe.errors import NeedsUser, Refused, describe
 from conclave.cluster.observe.login import Login, Session
@@ -215,12 +216,12 @@ async def _round(
         rest = [
             e for e in members if e.candidate.is_voter and e.candidate.name not in found.differing
         ]
-        if hashes and len(rest) > len(voters) // 2:
+        if hashes and len(rest) >= quorum_of(len(voters)):
             await _read_hashes(rest)
             found = replace(decided(), scan_s=max(each.scan_s for each in rest))
     if found.verified:
         return found
-    if len(rest) <= len(voters) // 2:
+    if len(rest) < quorum_of(len(voters)):
         return replace(found, obstacle=NO_MAJORITY)
     errors = (each.error for each in rest if each.error and not each.hash)
     unasked = "no majority had a hash at one revision" if hashes else "no hashes were requested"

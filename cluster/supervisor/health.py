@@ -28,6 +28,7 @@ from conclave.cluster.model.document import (
     ReasonCode,
 )
 from conclave.cluster.model.hints import for_cluster, free_connections_hint
+from conclave.cluster.model.quorum import quorum_of
 from conclave.cluster.model.state import State
 from conclave.cluster.supervisor.tolerance import Pair, failures_tolerated
 from conclave.wording import format_measured, listed
@@ -307,7 +308,7 @@ def _doubtful_links(
 def _may_fail(members: Sequence[MemberHealth], leader: str | None, cut: Sequence[Pair]) -> int:
     voters = [member for member in members if member["voter"]]
     healthy = frozenset(member["name"] for member in voters if member["state"] == "healthy")
-    return failures_tolerated(healthy, leader, frozenset(cut), len(voters) // 2 + 1)
+    return failures_tolerated(healthy, leader, frozenset(cut), quorum_of(len(voters)))
 
 
 def _unchecked_text(cluster: ClusterFacts, unchecked: Sequence[Pair]) -> str:
@@ -390,7 +391,7 @@ def _delay_reason(member: MemberFacts, stalled_ms: float, limits: Limits) -> Hea
 def _cluster_reasons(
     cluster: ClusterFacts, leader: str | None, voters: Sequence[HealthState], limits: Limits
 ) -> Iterator[HealthReason]:
-    serving, needed = len(voters) - voters.count("unavailable"), len(voters) // 2 + 1
+    serving, needed = len(voters) - voters.count("unavailable"), quorum_of(len(voters))
     if leader is None:
         yield _cluster_reason("no-leader", "no leader is available")
     elif serving < needed:

@@ -9,12 +9,13 @@ from __future__ import annotations
 import re
 from collections import deque
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from math import inf
 from typing import Final, NamedTuple
 
 from conclave.cluster.engine.external.description import ExternalCluster, endpoint_of
 from conclave.cluster.engine.figures import Lateness
+from conclave.cluster.model.quorum import quorum_of
 from conclave.cluster.model.selector import WORDS
 from conclave.cluster.observe.metrics import Metrics
 from conclave.cluster.observe.observation import ListedMember, Observation
@@ -128,8 +129,8 @@ class PolledMember:
                 self.probes_s[peer] = new.sum_s / new.count
 
 
-def quorum_of(listed: Sequence[ListedMember]) -> int:
-    return sum(not each.is_learner for each in listed) // 2 + 1
+def listed_quorum(listed: Sequence[ListedMember]) -> int:
+    return quorum_of(sum(not each.is_learner for each in listed))
 
 
 class Evidence:
@@ -198,7 +199,7 @@ class Evidence:
             return bool(member.follows) and now_s - member.observed_s < RIVAL_S
 
         rivals = sum(is_led(e) and not e.learner and e.id not in self.estranged for e in omitted)
-        return rivals > 0 and rivals >= quorum_of(listed)
+        return rivals > 0 and rivals >= listed_quorum(listed)
 
     def _is_ahead(self, omitted: PolledMember, sender: PolledMember | None, now_s: float) -> bool:
         """A removal is a later entry than any that the removed member has. So a sender with a
@@ -211,7 +212,12 @@ class Evidence:
 
     @property
     def quorum(self) -> int:
-        return sum(not each.learner for each in self.members.values()) // 2 + 1
+        return quorum_of(sum(not each.learner for each in self.members.values()))
+
+    def take_metrics(self, member: PolledMember, now: Metrics, apart_s_min: float) -> None:
+        """Add a reading of a member. etcd may list a removed peer as active until its restart."""
+        peers = now.active_peers.intersection(self.members)
+        member.take_metrics(replace(now, active_peers=peers), apart_s_min)
 
     def take_members(self, listed: Sequence[ListedMember], sent_s: float, now_s: float) -> None:
         """Follow a member list, unless it may be older than the last change."""

@@ -25,7 +25,7 @@ from conclave.cluster.engine.external.evidence import (
     Evidence,
     PolledMember,
     Read,
-    quorum_of,
+    listed_quorum,
 )
 from conclave.cluster.engine.external.scraper import Scraper
 from conclave.cluster.engine.external.verdict import patience_s
@@ -285,7 +285,7 @@ class Route:
         if all(sent_s - each.observed_s > STALE_S for each in evidence.members.values()):
             evidence.cluster_id = listed.cluster_id
             evidence.take_members(listed.members, sent_s, time.monotonic())
-        elif quorum_of(listed.members) > evidence.quorum:
+        elif listed_quorum(listed.members) > evidence.quorum:
             with suppress(Refused, TimeoutError):
                 async with asyncio.timeout(POLL_S + 2 * self._delay_s):
                     confirmed = await self._reader.read_members()

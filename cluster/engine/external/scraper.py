@@ -61,7 +61,7 @@ class Scraper:
         if (member := evidence.members.get(metrics.member_id)) is None:
             raise ValueError("the metrics are not those of a member")
         self._member, member.scraped_s = member, now_s
-        member.take_metrics(metrics, apart_s_min=KEEP_ALIVE_S / 2)
+        evidence.take_metrics(member, metrics, apart_s_min=KEEP_ALIVE_S / 2)
         self._readings += 1
         leader = evidence.members.get(evidence.leader)
         is_hidden = leader and not leader.responds and now_s - leader.scraped_s > WITNESS_S
