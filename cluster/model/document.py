@@ -42,6 +42,7 @@ ReasonCode: TypeAlias = Literal[
     "corrupt",
     "differs",
     "foreign",
+    "history-changed",
     "out-of-touch",
     "late",
     "behind",

@@ -146,6 +146,15 @@ def refusal(what: str, cluster: str) -> BadRequest:
     return BadRequest(text, hint=DRILL_HINT)
 
 
+def data_loss_hint(cluster: str, *, can_restore: bool) -> str:
+    """The two ways out if the history of a connected cluster has changed."""
+    accept = f"conclave connect {cluster} --accept-data-loss"
+    if can_restore:
+        restore = f"conclave snapshot restore BACKUP -c {cluster}"
+        return f"restore a backup: {restore}; or accept the present data: {accept}"
+    return f"restore a backup with etcdutl, or keep the present data; then accept it: {accept}"
+
+
 def replaced_hint(cluster: str) -> str:
     """The hint if another cluster responds at the endpoints of a connected one."""
     return f"if the cluster was restored or replaced: conclave connect {cluster}"

@@ -46,6 +46,7 @@ STILL_SERVING: frozenset[ReasonCode] = frozenset(
         "backup-damaged",
         "certificate-expired",
         "differs",
+        "history-changed",
     }
 )
 """Reasons that degrade. All others make a member or the cluster unavailable."""
@@ -153,6 +154,8 @@ class ClusterFacts:
     """The problems that keep clients or the supervisor from connecting, such as a certificate."""
     differences: Sequence[HealthReason] = ()
     """The result of comparing the members of a real etcd."""
+    history: Sequence[HealthReason] = ()
+    """The result of comparing a connected cluster with what it had reached."""
     not_seen: Sequence[str] = ()
     """What the result assumes, besides links."""
     backups: BackupsDocument | None = None
@@ -197,7 +200,7 @@ def judge(cluster: ClusterFacts, limits: Limits) -> HealthDocument:
             }
         )
     voters = [member["state"] for member in members if member["voter"]]
-    general = [*cluster.access]
+    general = [*cluster.history, *cluster.access]
     if all(each["code"] != "unreachable" for each in general):  # else nothing is known
         general += _cluster_reasons(cluster, leader, voters, limits)
     stalled = cluster.stalled_ms > limits.behind_ms

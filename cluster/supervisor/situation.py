@@ -50,6 +50,7 @@ def situation_of(
         leader=facts.leader,
         serves=health["state"] != "unavailable",
         dispute=dispute,
+        history_change=next((e for e in general if e["code"] == "history-changed"), None),
         has_corrupt_alarm="CORRUPT" in alarms,
         unfinished=next(iter(facts.unfinished), ""),
         space=full or nearly_full(outlook),

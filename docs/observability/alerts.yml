@@ -24,6 +24,12 @@ groups:
         annotations:
           summary: The NOSPACE or the CORRUPT alarm is active, so writes are refused.
           next: conclave health; conclave alarm list
+      - alert: ConclaveHistoryChanged
+        expr: conclave_health_reason{code="history-changed"} == 1
+        labels: { severity: critical }
+        annotations:
+          summary: The revision went back, or members were forced out. Acknowledged writes may be lost.
+          next: conclave health
       - alert: ConclaveDegraded
         # Also while it alternates between degraded and unavailable.
         expr: conclave_health{state="healthy"} == 0

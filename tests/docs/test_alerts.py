@@ -58,6 +58,7 @@ CASES: dict[str, tuple[dict[str, str], list[str]]] = {
         ["Degraded", "Unavailable"],
     ),
     "alarm": ({'conclave_health_reason{code="alarm"}': "1x240"}, ["WritesRefused"]),
+    "went back": ({'conclave_health_reason{code="history-changed"}': "1x240"}, ["HistoryChanged"]),
     "no leader": ({"conclave_has_leader": "0x240"}, ["NoLeader"]),
     "no quorum": ({"conclave_quorum_up": "1x240"}, ["QuorumLost"]),
     "dead node": ({'conclave_node_up{node="n3"}': "0x240"}, ["NodeDown"]),

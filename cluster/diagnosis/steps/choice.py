@@ -5,6 +5,7 @@
     a CORRUPT alarm has outlived its member  disarm
     the database is full, or nearly          compact, defrag or disarm: the least that is enough
     the leader is slow                       transfer
+    the history has changed                  a person restores a backup, or accepts the loss
 
 A step that would risk the quorum or a write, or that the evidence does not decide, has an
 *obstacle*. It is named, but conclave does not perform it.
@@ -17,6 +18,7 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from conclave.cluster.diagnosis.steps.situation import Member, Situation, Space
+from conclave.cluster.model.document import HealthReason
 from conclave.cluster.model.repair import Action
 from conclave.wording import listed
 
@@ -24,6 +26,7 @@ OF_SPACE: Final[frozenset[Action]] = frozenset({"compact", "defrag", "disarm", "
 FOR_A_PERSON: Final[frozenset[Action]] = frozenset({"recover", "enlarge", "examine"})
 OBSERVED: Final = "the cluster was connected without --allow-maintenance"
 NOT_SERVING: Final = "the cluster does not serve"
+UNACCEPTED: Final = "a possible loss of data is not accepted yet"
 NO_SUCCESSOR: Final = "no healthy follower is seen to do better"
 
 
@@ -55,6 +58,8 @@ def next_steps(now: Situation) -> list[Step]:
         steps = [_recovery(now)]
     elif now.dispute:
         steps.append(_arbitration(now))
+    if (change := now.history_change) is not None:
+        steps = [_acceptance(change), *(_held(each, change) for each in steps)]
     return [_permitted(step, now) for step in steps]
 
 
@@ -186,6 +191,21 @@ def _recovery(now: Situation) -> Step:
         obstacle="only a person may give up writes",
         is_intended=any(each.is_intended for each in lost),
     )
+
+
+def _acceptance(change: HealthReason) -> Step:
+    return Step(
+        action="examine",
+        finding=change["text"],
+        obstacle="only a person may give up writes",
+        advice=change["hint"],
+    )
+
+
+def _held(step: Step, change: HealthReason) -> Step:
+    """A member that was forced out would only exit again, and its store may hold the lost writes."""
+    advice = change["hint"] if step.action in ("start", "replace") else step.advice
+    return replace(step, obstacle=step.obstacle or UNACCEPTED, advice=advice)
 
 
 def _arbitration(now: Situation) -> Step:

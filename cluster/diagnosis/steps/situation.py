@@ -6,6 +6,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Literal, TypeAlias
 
+from conclave.cluster.model.document import HealthReason
+
 Condition: TypeAlias = Literal[
     "healthy", "slow", "away", "starting", "unseen", "down", "lost", "corrupt", "foreign"
 ]
@@ -76,6 +78,8 @@ class Situation:
     """The cluster commits writes, unless an alarm refuses them."""
     dispute: str = ""
     """A sentence if members differ, and no majority shows which are right."""
+    history_change: HealthReason | None = None
+    """The revision went back or members were forced out, and no person has accepted that."""
     verified: frozenset[str] | None = None
     """The members whose data a comparison has just confirmed; None = there was no comparison."""
     has_corrupt_alarm: bool = False

@@ -6,5 +6,6 @@
     cluster.observe ──► route, scraper ──► evidence ──► verdict ──► view ──► the health
     (reads a member)    (poll endpoints)                (pure)       └─► tracker ──► nodes, leader
 
-`monitor` chooses the endpoints to poll. `engine` runs all that in a supervisor, and `look` once.
+`monitor` chooses the endpoints to poll. `history` compares the evidence with the cluster's past.
+`engine` runs all that in a supervisor, and `look` once.
 """

@@ -60,6 +60,9 @@ class ExternalCluster(msgspec.Struct, frozen=True, kw_only=True):
     """Of the members of the target file, by their names there. A new member with the same peer
     URL runs on the same machine, so it gets that name."""
     allows_maintenance: bool = False
+    history: int = 0
+    """It grows when a person accepts a loss of data, and when conclave gives the members new
+    stores. The record of an earlier history then no longer counts."""
 
     def config(self, name: str) -> ClusterConfig:
         """The default settings of its supervisor."""

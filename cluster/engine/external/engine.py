@@ -19,6 +19,7 @@ import msgspec
 
 from conclave.cluster.engine.comparer import Comparer
 from conclave.cluster.engine.external.description import ExternalCluster, Secrets, described_in
+from conclave.cluster.engine.external.history_file import HistoryFile
 from conclave.cluster.engine.external.monitor import BATCH_S, Monitor
 from conclave.cluster.engine.external.tracker import Tracker
 from conclave.cluster.engine.external.view import View
@@ -109,7 +110,8 @@ class ConnectedEngine(ExternalEngine[ExternalCluster]):
         super().__init__(described_in(config), paths)
         self._config = config
         self._name = config.name
-        self._monitor = Monitor(self._cluster, self._secrets.password)
+        self._history_file = HistoryFile(paths.data, self._cluster)
+        self._monitor = Monitor(self._cluster, self._secrets.password, self._history_file.record)
         self._view = View(self._monitor, config.name)
         self._login_end_s = time.monotonic() + TIMEOUT_S
 
@@ -118,7 +120,7 @@ class ConnectedEngine(ExternalEngine[ExternalCluster]):
         return self._view
 
     def tracker(self, supervisor: Supervisor) -> Tracker:
-        return Tracker(self.view, supervisor, self._store_members)
+        return Tracker(self.view, supervisor, self._store_findings)
 
     def comparer(self, supervisor: Supervisor) -> Comparer:
         return self.view.comparer(supervisor)
@@ -246,9 +248,19 @@ class ConnectedEngine(ExternalEngine[ExternalCluster]):
         old, ids = self.view.description(), dict(identity.members)
         members = (msgspec.structs.replace(e, id=ids[e.name], learner=False) for e in old.members)
         new = msgspec.structs.replace(old, cluster_id=identity.cluster_id, members=tuple(members))
+        new = msgspec.structs.replace(new, history=old.history + 1)
         save(self._paths.config, new.within(self._config), Identity(new.cluster_id, ()))
-        self._cluster = new
+        self._cluster, self._history_file = new, HistoryFile(self._paths.data, new)
         self._monitor.begin(new)
+
+    def _store_findings(self) -> None:
+        self._store_history(is_last=False)
+        self._store_members()
+
+    def _store_history(self, *, is_last: bool) -> None:
+        if self._paths.config.exists():
+            with suppress(OSError):  # the next update tries again
+                self._history_file.save(self._monitor.history.record, is_last=is_last)
 
     def _store_members(self) -> None:
         """Store the members, so that the next supervisor does not need the user's endpoints.
@@ -261,3 +273,4 @@ class ConnectedEngine(ExternalEngine[ExternalCluster]):
 
     def close(self) -> None:
         """Nothing was acquired in the cluster."""
+        self._store_history(is_last=True)

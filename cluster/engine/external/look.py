@@ -17,6 +17,7 @@ from typing import Final, NoReturn, TypeVar
 import msgspec
 
 from conclave.cluster.engine.external.description import ExternalCluster
+from conclave.cluster.engine.external.history import Record
 from conclave.cluster.engine.external.monitor import Monitor
 from conclave.cluster.engine.external.route import Foreign, Route
 from conclave.cluster.engine.external.tracker import REFRESH_MS, Tracker
@@ -53,10 +54,12 @@ T = TypeVar("T")
 class Look:
     """The questions that a look can answer."""
 
-    def __init__(self, cluster: ExternalCluster, password: str, events: EventLog) -> None:
+    def __init__(
+        self, cluster: ExternalCluster, password: str, events: EventLog, record: Record
+    ) -> None:
         self._began_s = time.monotonic()
-        self._monitor = Monitor(cluster, password)
-        self.view = View(self._monitor, NAME)
+        self._monitor = Monitor(cluster, password, record)
+        self.view = View(self._monitor, NAME, reports_history=False)
         hooks = Hooks(fork=_never, probe=_never)
         self.supervisor = Supervisor(cluster.config(NAME), (), events, hooks, self.view)
         self.tracker = Tracker(self.view, self.supervisor)
@@ -203,15 +206,24 @@ class Look:
             raise BadRequest(text, hint=f"check the user and the password{file and f' in {file}'}")
 
 
-def look(cluster: ExternalCluster, password: str, ask: Callable[[Look], Awaitable[T]]) -> T:
+def look(
+    cluster: ExternalCluster,
+    password: str,
+    ask: Callable[[Look], Awaitable[T]],
+    record: Record | None = None,
+) -> T:
     """Observe a cluster until each member has a verdict, and ask one question.
+
+    Args:
+        record: that of a connected cluster, so that the look keeps members that were forced out.
 
     Raises:
         ClusterError: as `Look.settle`, `Look.check_endpoints` and the question.
     """
 
     async def observe(events: EventLog, cluster_id: int) -> T:
-        found = Look(msgspec.structs.replace(cluster, cluster_id=cluster_id), password, events)
+        known = msgspec.structs.replace(cluster, cluster_id=cluster_id)
+        found = Look(known, password, events, record or Record())
         polling = asyncio.create_task(found.tracker.run())
         try:
             await found.settle()

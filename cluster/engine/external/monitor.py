@@ -14,6 +14,7 @@ from typing import Final
 
 from conclave.cluster.engine.external.description import ExternalCluster
 from conclave.cluster.engine.external.evidence import Evidence, PolledMember
+from conclave.cluster.engine.external.history import History, Record
 from conclave.cluster.engine.external.route import POLL_S, Foreign, Route, Shared
 from conclave.cluster.engine.external.scraper import Scraper
 from conclave.cluster.model.errors import BadRequest
@@ -35,9 +36,10 @@ class Monitor:
         BadRequest: a certificate file cannot be used.
     """
 
-    def __init__(self, cluster: ExternalCluster, password: str) -> None:
+    def __init__(self, cluster: ExternalCluster, password: str, record: Record) -> None:
         self.cluster = cluster
         self.evidence = Evidence(cluster, time.monotonic())
+        self.history = History(record, self.evidence)
         self.routes: dict[str, Route] = {}
         self._news = asyncio.Event()
         self._polling: dict[str, asyncio.Task[None]] = {}
@@ -47,7 +49,7 @@ class Monitor:
             raise BadRequest(str(error), hint="check --cacert, --cert and --key") from error
         self.login = Login(cluster.user, password, tls)
         self.tls = tls
-        self._shared = Shared(self.evidence, self.login, tls, self._take_news)
+        self._shared = Shared(self.evidence, self.history, self.login, tls, self._take_news)
         self._scrapers = [Scraper(each, tls, self.evidence) for each in cluster.metrics_endpoints]
 
     async def run(self, on_update: Callable[[], None]) -> None:
@@ -70,6 +72,7 @@ class Monitor:
         """Observe the cluster that a recovery or a restore has made of this one."""
         self.cluster = cluster
         self.evidence.begin(cluster, time.monotonic())
+        self.history.begin(Record())
         self._forget(list(self.routes))
 
     def forget_foreign(self) -> None:

@@ -27,11 +27,12 @@ from conclave.cluster.engine.external.evidence import (
     Read,
     listed_quorum,
 )
+from conclave.cluster.engine.external.history import History, Request
 from conclave.cluster.engine.external.scraper import Scraper
 from conclave.cluster.engine.external.verdict import patience_s
 from conclave.cluster.observe.errors import NeedsUser, NotEtcd, Refused, describe
 from conclave.cluster.observe.login import Login, Session
-from conclave.cluster.observe.observation import Observation
+from conclave.cluster.observe.observation import MemberList, Observation
 from conclave.cluster.observe.reader import Reader
 from conclave.cluster.observe.tls import Tls
 
@@ -64,6 +65,7 @@ class Shared:
     """What all routes to a cluster have in common."""
 
     evidence: Evidence
+    history: History
     login: Login
     tls: Tls
     on_news: Callable[[], None]
@@ -118,6 +120,8 @@ class Route:
         """The end of the last successful poll."""
         self._durations_s: deque[float] = deque(maxlen=STATUSES_MAX)
         """Those of the last requests for the status, oldest first."""
+        self._connected_s = NEVER
+        """When the present connection was opened."""
         self._responder = 0
         """The member that has sent the last response on this connection; 0 = none has."""
         self._responder_changed_s = NEVER
@@ -196,8 +200,8 @@ class Route:
     async def _use_connection(self) -> None:
         """Poll until the token changes, or the reads are stuck. A load balancer may then choose a
         member that is not cut off."""
-        reader, began_s = self._reader, time.monotonic()
-        self._responder = 0
+        reader = self._reader
+        self._responder, self._connected_s = 0, time.monotonic()
         try:
             async with asyncio.timeout(self._timeout_s()):
                 await reader.connect()
@@ -205,7 +209,7 @@ class Route:
                 now_s = time.monotonic()
                 member = await self._poll()
                 await asyncio.sleep(now_s + POLL_S - time.monotonic())
-                if self._are_reads_stuck(member, began_s):
+                if self._are_reads_stuck(member):
                     return
         except NeedsUser:  # it is a failure only if no login helps
             await self._session.renewed()
@@ -215,11 +219,11 @@ class Route:
             self._side_tasks.cancel("read")
             reader.close()
 
-    def _are_reads_stuck(self, member: PolledMember, connected_s: float) -> bool:
+    def _are_reads_stuck(self, member: PolledMember) -> bool:
         now_s = time.monotonic()
         if self.is_balanced(now_s):  # the read may count for another member than the status
             return self._side_tasks.runs("read")
-        read_s = max(connected_s, member.reads[-1].ended_s if member.reads else NEVER)
+        read_s = max(self._connected_s, member.reads[-1].ended_s if member.reads else NEVER)
         return now_s - read_s > STALE_S + 4 * self._delay_s
 
     def _token_issuers(self) -> list[str]:
@@ -305,6 +309,8 @@ class Route:
     async def _read(self, member: PolledMember, seen: Observation) -> None:
         """Make a linearizable read. If it succeeds, it confirms the leader of the observation."""
         evidence, sent_s, leader = self._shared.evidence, time.monotonic(), seen.leader
+        history = self._shared.history
+        request, is_followed = Request(sent_s, self._connected_s, history.record.reached), False
         if member.learner:
             if (has_read := await self._reader.learner_reads()) is False:
                 return
@@ -320,18 +326,29 @@ class Route:
                     return
                 self._check_cluster(listed.cluster_id)
                 self._note_responder(listed.member_id)
-                outvoted = evidence.is_outvoted(listed.member_id, listed.members, time.monotonic())
-                if outvoted:
-                    leader = 0
-                else:
-                    evidence.take_members(listed.members, sent_s, time.monotonic())
-                member = evidence.members.get(listed.member_id, member)
-                member.is_alone = outvoted and len(listed.members) == 1
                 if listed.term != seen.term:  # an election has happened since the observation
                     leader = 0
+                is_followed = self._follow(listed, request, leader)
+                member = evidence.members.get(listed.member_id, member)
+                member.is_alone = not is_followed and len(listed.members) == 1
+                if not is_followed:
+                    leader = 0
         if member.id in evidence.estranged:
-            leader = 0
+            leader, is_followed = 0, False
         now_s = time.monotonic()
         wait_s = latency.wait_s(now_s - sent_s, self._delay_s)
         evidence.take_read(member, Read(sent_s, now_s, leader, wait_s, seen.commit), seen.term)
+        if is_followed:
+            history.take_read(member, request, now_s)
         self._shared.on_news()
+
+    def _follow(self, listed: MemberList, request: Request, leader: int) -> bool:
+        """Take the members of a linearizable list, and return whether it is the cluster's."""
+        evidence, now_s = self._shared.evidence, time.monotonic()
+        is_direct = not self.is_balanced(now_s)
+        if self._shared.history.rejects(listed, request, leader, is_direct=is_direct):
+            return False
+        if evidence.is_outvoted(listed.member_id, listed.members, now_s):
+            return False
+        evidence.take_members(listed.members, request.sent_s, now_s)
+        return True

@@ -145,7 +145,7 @@ class Tracker:
             self.update()
 
     def _is_current(self, since_s: float) -> bool:
-        if self._view.judged_s < since_s:
+        if self._view.judged_s < since_s or self._view.is_history_in_doubt:
             return False
         if self._view.is_blind:
             return all(route.has_failed for route in self._monitor.routes.values())
@@ -156,7 +156,9 @@ class Tracker:
             return verdict.contact_s >= since_s + (0.0 if verdict.witness else member.delay_s)
 
         is_led = any(
-            each.responds and not verdict.reason for each, verdict in self._view.seen.values()
+            each.responds and not verdict.reason
+            for each, verdict in self._view.seen.values()
+            if not self._monitor.history.has_seceded(each.id)
         )
         if is_led and (self._supervisor.readiness.leadership.leader is None or self._unseen_s):
             return False

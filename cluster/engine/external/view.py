@@ -27,7 +27,7 @@ from conclave.cluster.engine.external.verdict import (
 )
 from conclave.cluster.model.document import HealthReason
 from conclave.cluster.model.errors import NoSuchNode
-from conclave.cluster.model.external import replaced_hint
+from conclave.cluster.model.external import data_loss_hint, replaced_hint
 from conclave.cluster.observe.agreement import ALONE, Difference
 from conclave.cluster.observe.observation import Alarm
 from conclave.cluster.supervisor.health import ClusterFacts, MemberFacts
@@ -41,8 +41,13 @@ class View:
     """Implements `health_monitor.RemoteView`. Only `judge` changes the verdicts, so that they agree
     with the supervisor's table between two calls."""
 
-    def __init__(self, monitor: Monitor, name: str) -> None:
-        """`name` is that of the cluster, for hints."""
+    def __init__(self, monitor: Monitor, name: str, *, reports_history: bool = True) -> None:
+        """
+        Args:
+            name: that of the cluster, for hints.
+            reports_history: False for a single look, whose first member may be a forced one.
+        """
+        self._reports_history = reports_history
         self.monitor = monitor
         self.certificates = Certificates(monitor)
         self._name = name
@@ -119,6 +124,7 @@ class View:
             members=[self._member_facts(each, facts.leader) for each in facts.members],
             link_ages_ms=ages_ms,
             access=[*self._access_reasons(), *expired(self.certificates.in_use(), time.time())],
+            history=self._history_reasons(),
             not_seen=[
                 *(
                     f"{name} itself ({member.error}); {verdict.witness}"
@@ -157,6 +163,22 @@ class View:
             contact_age_ms=round(age_ms, 3) if follows and age_ms < inf else None,
             round_trip_ms=min(ns for _, ns in trips) / 1e6 if len(trips) == 2 else None,
         )
+
+    @property
+    def is_history_in_doubt(self) -> bool:
+        return self._reports_history and self.monitor.history.is_in_doubt(self.judged_s)
+
+    def _history_reasons(self) -> list[HealthReason]:
+        if self._reports_history and (change := self.monitor.history.record.change):
+            text = f"acknowledged writes may be lost: {change}"
+            cluster = self.monitor.cluster
+            can_restore = cluster.allows_maintenance and bool(cluster.target_file)
+            hint = data_loss_hint(self._name, can_restore=can_restore)
+            return [{"member": None, "code": "history-changed", "text": text, "hint": hint}]
+        if self.is_history_in_doubt:
+            text = "the members have not yet shown that they continue the cluster's history"
+            return [{"member": None, "code": "unseen", "text": text}]
+        return []
 
     def _access_reasons(self) -> list[HealthReason]:
         given, login = self.monitor.given(), self.monitor.login

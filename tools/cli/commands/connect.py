@@ -29,6 +29,12 @@ from conclave.tools.settings.cluster_options.repair import repair_option
     help="Permit writes of keys, compact, defrag, alarm disarm, transfer and, with --target, "
     "restart --rolling.",
 )
+@click.option(
+    "--accept-data-loss",
+    is_flag=True,
+    help="Accept the cluster's present data and members, after its revision went back or members "
+    "were forced out.",
+)
 @pass_session
 def connect_command(session: Session, /, name: str, **options: Any) -> None:
     """Give an external etcd the name NAME, and start a supervisor that observes it.

@@ -21,6 +21,8 @@ from conclave.cluster.client.launch import launch
 from conclave.cluster.directories.known_clusters import describe
 from conclave.cluster.directories.missing import check_location
 from conclave.cluster.engine.external.description import ExternalCluster, Secrets, described_in
+from conclave.cluster.engine.external.history import Record
+from conclave.cluster.engine.external.history_file import HistoryFile
 from conclave.cluster.engine.external.look import Look, look
 from conclave.cluster.host import exit_message
 from conclave.cluster.model.document import StatusDocument
@@ -73,13 +75,16 @@ class Connection:
         self.client = ClusterClient(name)
         self.warnings: list[str] = []
         check_location(name, None)
-        config, _ = load(describe(name).directory / "cluster.json") or (None, None)
+        directory = describe(name).directory
+        config, _ = load(directory / "cluster.json") or (None, None)
         if config is not None and not config.capabilities.follows_members:
             raise other_kind(config)
         self._config = config
         self._stored = None
         with suppress(BadRequest):  # new endpoints replace a corrupt description
             self._stored = None if config is None else described_in(config)
+        self._record = HistoryFile(directory, self._stored).record if self._stored else Record()
+        self._accepts_loss = False
         self.was_running, self._login = False, None
         with suppress(NotRunning):
             self._login, self.was_running = self.client.login(), True
@@ -97,7 +102,9 @@ class Connection:
         settings = dataclasses.replace(earlier, **chosen)
         check_backups(settings, earlier)
         check_new_metrics_port(settings.metrics_listen, earlier.metrics_listen)
+        self._accepts_loss = bool(options.get("accept_data_loss"))
         cluster, secrets = self._wanted(options)
+        cluster = self._with_history(cluster)
         was_allowed = self._stored is not None and self._stored.allows_maintenance
         if was_allowed and not cluster.allows_maintenance and options["allow_maintenance"] is None:
             self.warnings.append(
@@ -109,8 +116,7 @@ class Connection:
         if self.was_running:
             has_password = self._login is None or self._login[1] == secrets.password
             is_same = self._is_stored(cluster) and settings == earlier
-            is_same_id = self._stored is not None and self._stored.cluster_id == cluster.cluster_id
-            if is_same and is_same_id and has_password and not cluster.target_file:
+            if is_same and self._continues(cluster) and has_password and not cluster.target_file:
                 return
         if not (self.was_running and self._hand_over(config, secrets)):
             owner = os.getpid() if attached else None
@@ -125,6 +131,21 @@ class Connection:
             others = ("password", "password_file", "metrics_endpoints", "allow_maintenance")
             options = dict.fromkeys((*VARIABLES, *others, "target"))
             self.open({**options, "auto_repair": auto_repair}, attached=attached)
+
+    def _with_history(self, cluster: ExternalCluster) -> ExternalCluster:
+        """Only the user's word ends the stored history, because scripts repeat `connect`."""
+        history = self._stored.history if self._stored else 0
+        if not self._accepts_loss:
+            return replace(cluster, history=history)
+        if self._record.change is not None:
+            self.warnings.append(f"a possible loss of data is accepted: {self._record.change}")
+        return replace(cluster, history=history + 1)
+
+    def _continues(self, cluster: ExternalCluster) -> bool:
+        """Whether it has the stored ID and history."""
+        if (stored := self._stored) is None:
+            return False
+        return (stored.cluster_id, stored.history) == (cluster.cluster_id, cluster.history)
 
     def _repairs(self, options: Options, cluster: ExternalCluster) -> bool:
         """The setting `auto_repair`. It ends with the permission for maintenance."""
@@ -212,11 +233,14 @@ class Connection:
         if stored is None or stored.endpoints != cluster.endpoints:
             return self._accepted(look(cluster, password, Look.description))
         known = _with_findings(cluster, stored)
+        if self._accepts_loss:
+            with suppress(Conflict):  # a cluster with another ID follows below
+                return _look_anew(known, password)
         try:
-            return look(known, password, Look.description)
+            return look(known, password, Look.description, self._record)
         except Conflict:
             if self._accepts_other:
-                return self._accepted(_successor_of(known, password))
+                return self._accepted(_look_anew(replace(known, cluster_id=0), password))
         except Degraded:
             same = replace(cluster, allows_maintenance=stored.allows_maintenance)
             if not self._is_stored(replace(same, etcd_path=stored.etcd_path)):
@@ -255,14 +279,20 @@ class Connection:
 def _with_findings(cluster: ExternalCluster, stored: ExternalCluster) -> ExternalCluster:
     """The user's settings, with what earlier supervisors have learned."""
     urls = stored.peer_urls if cluster.target_file else {}
-    return replace(cluster, cluster_id=stored.cluster_id, members=stored.members, peer_urls=urls)
+    return replace(
+        cluster,
+        cluster_id=stored.cluster_id,
+        members=stored.members,
+        peer_urls=urls,
+        history=stored.history,
+    )
 
 
-def _successor_of(known: ExternalCluster, password: str) -> ExternalCluster:
-    """The cluster that responds where the members of another one were."""
+def _look_anew(known: ExternalCluster, password: str) -> ExternalCluster:
+    """The cluster that now responds where the members were."""
     last = (each.endpoint for each in known.members if each.endpoint)
     endpoints = tuple(dict.fromkeys([*known.endpoints, *last]))
-    anew = replace(known, cluster_id=0, members=(), endpoints=endpoints)
+    anew = replace(known, members=(), endpoints=endpoints)
     return replace(look(anew, password, Look.description), endpoints=known.endpoints)
 
 

@@ -160,3 +160,11 @@ def test_hints_of_a_connected_cluster_name_only_commands_that_it_permits(kind):
         now = situation(conditions, space=space(each, has_alarm=True), **facts)
         for step in next_steps(now):
             assert refused_in(Hints(now, "prod").of(step), kind) == [], step
+
+
+def test_changed_history_leaves_every_step_to_a_person():
+    change = {"member": None, "code": "history-changed", "text": "it went back", "hint": "accept"}
+    now = situation("healthy healthy down", history_change=change, space=space("history"))
+
+    assert steps_of(now) == "(examine), (start n3), (compact)"
+    assert [Hints(now, "prod").of(each) for each in next_steps(now)[:2]] == ["accept", "accept"]

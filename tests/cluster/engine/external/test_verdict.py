@@ -205,3 +205,18 @@ def test_name_in_the_target_file_passes_only_to_a_member_with_its_peer_url():
     evidence.take_members(listed, NOW_S, NOW_S)
 
     assert [each.name for each in evidence.members.values()] == ["a", "11", "other"]
+
+
+def test_removed_member_in_the_metrics_cuts_no_link():
+    evidence = cluster(LEADER, FOLLOWER, HIDDEN)
+    for own, other in ((FOLLOWER, HIDDEN), (HIDDEN, FOLLOWER)):
+        for step in range(4):
+            reading = Metrics(
+                asked_s=3.0 + step * KEEP_ALIVE_S,
+                active_peers=frozenset({LEADER, other, 99}),
+                sent_bytes={other: step},
+                received_bytes={0: 2 * step},
+            )
+            evidence.take_metrics(evidence.members[own], reading, apart_s_min=0.0)
+
+    assert links(evidence, NOW_S) == {frozenset({"m2", "m3"}): True}
