@@ -81,6 +81,10 @@ class Checks:
             return ""
         report = self._shell.query("conclave health -c prod").output
         self._user.obey(report, "conclave health -c prod")
+        if etcd.is_restored and ("", "history-changed") in verdicts.findings_in(health):
+            etcd.is_restored = bool(
+                self._shell.run("conclave connect prod --accept-data-loss").code
+            )
         if state is None:
             error = "health gives no result"
         elif not etcd.has_quorum:

@@ -46,6 +46,8 @@ class Etcd:
         self.suspects: set[int] = set()
         """The members that had a fault of their own since the cluster was last healthy."""
         self.accepts_user = self.accepts_password = True
+        self.is_restored = False
+        """Whether a restore has happened that the user has not accepted."""
         """Whether the connection's user may log in and take snapshots."""
         self.certificate_days = VALID_DAYS
         """Until the first certificate expires."""

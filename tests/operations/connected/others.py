@@ -103,6 +103,7 @@ def restore(etcd: Etcd, lost_writes: int, has_new_token: bool, bump: int) -> Ite
         etcd.shell.require(f"restore_member {member} theirs.db {' '.join(filter(None, options))}")
     etcd.history.restore(Content(saved.revision + bump, saved.keys))
     etcd.start(etcd.members)
+    etcd.is_restored = True
     if etcd.cluster_id() != cluster_id:  # until the user accepts it, this is another cluster
         etcd.suspects.update(etcd.members)
     yield
