@@ -138,7 +138,7 @@ def test_backups_go_on_after_a_restore_to_a_shorter_log(home, tmp_path):
         until(lambda: succeeds(lambda: add_user(etcd.endpoints, "a")), "the restored etcd", 30)
 
         await_backup_of_a_write(home, etcd.endpoints, ROOT)
-        await_health(home, "healthy")
+        await_health(home, "degraded", "cluster history-changed")
         assert (tmp_path / last).exists()
 
 

@@ -266,12 +266,14 @@ def test_member_of_another_cluster_is_named(home, etcd, tmp_path):
 
 
 @pytest.mark.long
-def test_forced_member_is_followed_after_the_others_are_lost(home, etcd):
+def test_forced_member_is_followed_after_the_loss_of_the_others_is_accepted(home, etcd):
     connect(home, etcd)
     etcd.kill(1)
     etcd.kill(2)
 
     force_new_cluster(etcd, 0)
+    until(lambda: "cluster history-changed" in reasons_of(Cluster("prod").health()), "it", 30)
+    home.done("connect", "prod", "--accept-data-loss")
 
     assert [each["name"] for each in await_health(home, "healthy")["members"]] == ["m0"]
 

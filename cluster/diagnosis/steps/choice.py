@@ -55,8 +55,8 @@ def next_steps(now: Situation) -> list[Step]:
     """The most urgent first. After any of them, the others may have changed."""
     steps = [*_starts(now), *_replacements(now), *_alarm(now), *_space(now), *_transfer(now)]
     if len(now.voters) - len(_without_data(now)) < now.quorum <= len(now.voters):
-        steps = [_recovery(now)]
-    elif now.dispute:
+        return [_permitted(_recovery(now), now)]  # it also ends a change of the history
+    if now.dispute:
         steps.append(_arbitration(now))
     if (change := now.history_change) is not None:
         steps = [_acceptance(change), *(_held(each, change) for each in steps)]
@@ -203,7 +203,7 @@ def _acceptance(change: HealthReason) -> Step:
 
 
 def _held(step: Step, change: HealthReason) -> Step:
-    """A member that was forced out would only exit again, and its store may hold the lost writes."""
+    """A member that was forced out would exit again, and its store may hold the lost writes."""
     advice = change["hint"] if step.action in ("start", "replace") else step.advice
     return replace(step, obstacle=step.obstacle or UNACCEPTED, advice=advice)
 

@@ -82,9 +82,8 @@ class Checks:
         report = self._shell.query("conclave health -c prod").output
         self._user.obey(report, "conclave health -c prod")
         if etcd.is_restored and ("", "history-changed") in verdicts.findings_in(health):
-            etcd.is_restored = bool(
-                self._shell.run("conclave connect prod --accept-data-loss").code
-            )
+            accepted = self._shell.run("conclave connect prod --accept-data-loss")
+            etcd.is_restored = accepted.code != 0
         if state is None:
             error = "health gives no result"
         elif not etcd.has_quorum:

@@ -168,3 +168,4 @@ def test_changed_history_leaves_every_step_to_a_person():
 
     assert steps_of(now) == "(examine), (start n3), (compact)"
     assert [Hints(now, "prod").of(each) for each in next_steps(now)[:2]] == ["accept", "accept"]
+    assert steps_of(situation("foreign lost healthy", history_change=change)) == "(recover)"
