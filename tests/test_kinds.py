@@ -13,7 +13,7 @@ ASKS_FOR_THE_KIND = re.compile(
     r'is_connected|is_external|is_observed|config\.target|"connection" in|"target" in'
     r"|\bKind\.|_tracker is"
 )
-FILES_MAX = 19
+FILES_MAX = 11
 
 
 def test_few_files_ask_for_the_kind_of_cluster() -> None:

@@ -21,7 +21,6 @@ import traceback
 from collections.abc import Iterable, Mapping
 from contextlib import AbstractContextManager, nullcontext, suppress
 from dataclasses import replace
-from functools import partial
 from itertools import count
 from pathlib import Path
 from random import SystemRandom
@@ -34,6 +33,8 @@ from conclave.cluster.daemon.startup import ProgressPipe, Startup
 from conclave.cluster.daemon.trial import Trial, may_begin_again, roll_back
 from conclave.cluster.dashboard.command import DashboardCommand
 from conclave.cluster.dashboard.metrics_port import MetricsPort
+from conclave.cluster.drivers.local.retirement import Retirement
+from conclave.cluster.drivers.wiring import drive
 from conclave.cluster.engine.own import Engine
 from conclave.cluster.host import exit_message
 from conclave.cluster.host.event import EventLog, read_events
@@ -47,7 +48,6 @@ from conclave.cluster.management.data.alarm_commands import AlarmCommands
 from conclave.cluster.management.data.backup_schedule import BackupSchedule
 from conclave.cluster.management.data.disk_loss import DiskLoss
 from conclave.cluster.management.data.key_commands import KeyCommands
-from conclave.cluster.management.data.placement import NodePlacement
 from conclave.cluster.management.data.recovery_commands import RecoveryCommands
 from conclave.cluster.management.data.replacement import Replacement
 from conclave.cluster.management.data.revision_recorder import RevisionRecorder
@@ -59,10 +59,10 @@ from conclave.cluster.management.fault_commands import FaultCommands
 from conclave.cluster.management.http import ManagementSocket
 from conclave.cluster.management.members.commands import MemberCommands
 from conclave.cluster.management.members.controller import Controller
+from conclave.cluster.management.members.defrag import Defragmentation
+from conclave.cluster.management.members.maintenance import Maintenance
 from conclave.cluster.management.members.reconfiguration import Reconfiguration
 from conclave.cluster.management.members.requests import Requests
-from conclave.cluster.management.members.retirement import Retirement
-from conclave.cluster.management.members.steps import NodeSteps
 from conclave.cluster.management.members.transfers import Transfers
 from conclave.cluster.management.process_commands import ProcessCommands
 from conclave.cluster.management.program import NODE, Program
@@ -133,7 +133,6 @@ from conclave.transport.shared_memory.document import DocumentWriter
 
 if TYPE_CHECKING:
     from conclave.cluster.daemon.successor import Successor
-    from conclave.cluster.management.machines.operations import ConnectedOperations
     from conclave.cluster.measurement.access import Access
     from conclave.cluster.settings.connection_check import ConnectionCheck
     from conclave.node.client.etcd_client import EtcdClient
@@ -224,33 +223,46 @@ class Daemon:
             self._taps,
         )
         ServiceRelay(self._services, self.supervisor.faults, config.host)
-        self._commands = Commands(self.supervisor, self._services, SystemRandom(), engine)
+        turns = Turns()
+        self._requests = requests = Requests(self.supervisor, self._load_members)
+        retirement = Retirement(self.supervisor, self._registry)
+        self._drive = drive(
+            self.supervisor,
+            engine,
+            self._tracker,
+            self._registry,
+            requests,
+            retirement,
+            self._forker.fork,
+            paths,
+        )
+        self._commands = Commands(
+            self.supervisor, self._services, SystemRandom(), self._drive.gate, engine
+        )
+        maintenance = Maintenance(self._commands, turns)
+        transfers = Transfers(
+            self._commands, maintenance, requests.move_leader, self._note_transfer
+        )
         ClusterCommands(self._commands, self, self._tracker, self._comparer)
-        processes = ProcessCommands(self._commands, self)
+        ProcessCommands(self._commands, self, transfers, maintenance)
         self._actions = Actions(self._commands, FaultCommands(self._commands))
         ServiceCommands(self._commands)
         TraceCommands(self._commands)
         self._diagnosis = DiagnosisCommands(
             self._commands, paths, self.status, self._access, self._comparer
         )
-        turns = Turns()
-        self._requests = requests = Requests(self.supervisor, self._load_members)
-        retirement = Retirement(self.supervisor, self._registry)
-        transfers = Transfers(self._commands, requests.move_leader, self._note_transfer)
-        connected = self._connected_operations(transfers, turns)
-        steps = NodeSteps(self.supervisor, self._registry, retirement, requests)
-        controller = Controller(
-            self.supervisor, connected.member_steps if connected else steps, paths, requests
-        )
+        controller = Controller(self.supervisor, self._drive.steps, paths, requests, transfers)
         self._member_commands = MemberCommands(
-            self._commands, self._registry, requests, controller, turns, self._comparer
+            self._commands,
+            self._registry,
+            requests,
+            controller,
+            Defragmentation(self._commands, requests, transfers, maintenance),
+            turns,
+            self._comparer,
         )
-        placement = (
-            connected.placement(self._registry, paths)
-            if connected
-            else NodePlacement(self.supervisor, self._registry, paths)
-        )
-        replacement = Replacement(self._commands, placement, paths, turns)
+        self._drive.register(self._commands, self._member_commands)
+        replacement = Replacement(self._commands, self._drive.placement, paths, turns)
         worker = Worker(
             self._forker.fork, paths.supervisor_log, self._job_access, caller_interrupts
         )
@@ -265,15 +277,10 @@ class Daemon:
             self.supervisor, paths, lambda: self._registry.identity.cluster_id
         )
         self._keys = KeyCommands(self._commands, worker, self._revisions, backups)
-        if connected:
-            connected.register_plan(self._member_commands)
-        else:
-            defrag = partial(self._member_commands.defrag, transfers)
-            self._commands.register(
-                restart=processes.restart, defrag=defrag, transfer=transfers.transfer
-            )
         self._seeding = Seeding(config, replacement, worker, self.events)
-        reconfiguration = Reconfiguration(self._commands, self._registry, paths, requests, turns)
+        reconfiguration = Reconfiguration(
+            self._commands, self._registry, paths, requests, transfers, turns
+        )
         self._reconciliation = Reconciliation(turns, [replacement, controller, reconfiguration])
         self._repairs = Repairs(
             self._commands,
@@ -304,18 +311,6 @@ class Daemon:
         self.successor: Successor | None = None
         """The supervisor that `conclave connect` has asked for."""
         self._is_owned = False
-
-    def _connected_operations(
-        self, transfers: Transfers, turns: Turns
-    ) -> ConnectedOperations | None:
-        """The commands and steps that differ on a connected cluster; None = this is another one."""
-        if self._tracker is None:
-            return None
-        from conclave.cluster.management.machines import operations  # few clusters need it
-
-        return operations.ConnectedOperations(
-            self._commands, self._tracker, self._requests, transfers, self._forker.fork, turns
-        )
 
     def _note_transfer(self) -> None:
         self._diagnosis.note_transfer()
@@ -362,6 +357,7 @@ class Daemon:
             asyncio.create_task(self.supervisor.health.watch()),
             asyncio.create_task(self._forker.watch()),
             asyncio.create_task(self._engine.work(self._forker.fork, self._registry.faults_path)),
+            asyncio.create_task(self._drive.driver.run()),
             asyncio.create_task(self._taps.proxy.work()),
             asyncio.create_task(self._start_and_reconcile(progress, launched_at)),
             asyncio.create_task(self._sample_forever()),
@@ -394,6 +390,7 @@ class Daemon:
     async def _start_and_reconcile(self, progress: ProgressPipe, launched_at: float) -> None:
         if self._tracker is not None:  # there is nothing to start
             await self._tracker.refresh()
+            await self._drive.driver.prepare()
             if self._comparer is not None:
                 await self._comparer.refresh()
             self.supervisor.health.record(not self.supervisor.closing)
@@ -426,6 +423,7 @@ class Daemon:
             ):
                 if self._seeding.is_due:
                     await startup.seed(self._seed())
+                await self._drive.driver.prepare()
                 await self._taps.begin()
                 await startup.run(self.status)
             await loading

@@ -12,7 +12,7 @@ import shutil
 import subprocess
 from typing import Final, NamedTuple
 
-from conclave.cluster.model.errors import Conflict, StartFailed
+from conclave.cluster.model.errors import StartFailed
 
 VARIABLE: Final = "CONCLAVE_ETCD"
 """The default of `--etcd`, also for drills, searches and fixtures."""
@@ -40,37 +40,6 @@ class Etcd(NamedTuple):
 
     path: str
     release: Release
-
-
-def minor_of(version: str) -> tuple[int, ...]:
-    """(3, 5) for "3.5.21"; () = it is not a version."""
-    found = re.match(r"(\d{1,6})\.(\d{1,6})", version, re.ASCII)
-    return tuple(map(int, found.groups())) if found else ()
-
-
-def minor_text(minor: tuple[int, ...]) -> str:
-    """The reverse of `minor_of`."""
-    return ".".join(map(str, minor))
-
-
-def next_minor(minor: tuple[int, ...]) -> tuple[int, ...]:
-    return minor[0], minor[1] + 1
-
-
-def check_change(who: str, new: str, current: tuple[int, ...]) -> None:
-    """Raise `Conflict` unless a release is that of etcd's cluster version, or the next one."""
-    wanted = minor_of(new)
-    change = f"{who} would run etcd {new}, but the cluster is at {minor_text(current)}"
-    if wanted > next_minor(current):
-        raise Conflict(
-            f"{change}, and an upgrade cannot skip a minor release",
-            hint=f"upgrade all members to etcd {minor_text(next_minor(current))} first",
-        )
-    if wanted < current:
-        raise Conflict(
-            f"{change}, and an older release cannot open its data",
-            hint=f"use etcd {minor_text(current)}, or follow etcd's downgrade guide",
-        )
 
 
 def find_etcd(wanted: str) -> Etcd:

@@ -22,18 +22,22 @@ from typing import Final
 import msgspec
 
 from conclave.cluster.diagnosis.steps.etcd_crash import CRASH_LINES, store_fault
-from conclave.cluster.engine.binary import check_change, find_etcd, flags_of
+from conclave.cluster.engine.binary import find_etcd, flags_of
 from conclave.cluster.engine.child_main import MemberOrder, RelayOrder
 from conclave.cluster.engine.command import MemberAddress, check_timeouts, chosen_flags, command
 from conclave.cluster.engine.comparer import Comparer
 from conclave.cluster.engine.observer import Observed, Observer
 from conclave.cluster.engine.own import Engine, Fork
-from conclave.cluster.engine.stores.etcd_log import join_refusal, start_refusal
-from conclave.cluster.engine.stores.etcd_version import stored_version
+from conclave.cluster.engine.stores.etcd_log import join_refusal, store_in
+from conclave.cluster.engine.stores.etcd_version import release_in_log, stored_version
 from conclave.cluster.faults.fault import CpuFault, InjectedFault, PauseFault
 from conclave.cluster.host.log_file import last_lines
+from conclave.cluster.members.inspection import Inspection
+from conclave.cluster.members.may_start import may_start
+from conclave.cluster.members.member import Member
+from conclave.cluster.members.releases import check_change
 from conclave.cluster.model.document import StatusDocument
-from conclave.cluster.model.errors import BadRequest, StartFailed
+from conclave.cluster.model.errors import BadRequest, Conflict, StartFailed
 from conclave.cluster.model.names import node_number
 from conclave.cluster.model.state import State
 from conclave.cluster.observe.login import Login
@@ -91,7 +95,8 @@ class EtcdEngine(Engine):
         """
         self._etcd = find_etcd(config.etcd_path)
         if stored := max((stored_version(paths.database(e)) for e in config.names), default=()):
-            check_change("the nodes", self._etcd.release.text, stored)
+            last = (release_in_log(paths.log(name)) for name in config.names)
+            check_change("the nodes", self._etcd.release.text, stored, last)
         flags = flags_of(self._etcd.path) if chosen_limits(config) else frozenset[str]()
         chosen_flags(config, flags)
         self._programs = {config.etcd_path: (self._etcd, flags)}
@@ -199,7 +204,10 @@ class EtcdEngine(Engine):
         if bootstrap:
             refusal = join_refusal(paths.database(name), identity.member_id(name))
         else:
-            refusal = start_refusal(paths.database(name), identity.cluster_id)
+            # Here, and not in the gate: the restart policy and `up` start a process too.
+            store = store_in(paths.database(name), identity.cluster_id, identity.member_id(name))
+            error = may_start(Member(name=name, inspection=Inspection(store=store)), config.name)
+            refusal = error.message if error else ""
         self._refusals[name] = refusal
         return MemberOrder(name, arguments, str(paths.run_directory), str(paths.log(name)), refusal)
 
@@ -237,6 +245,14 @@ class EtcdEngine(Engine):
             "--engine etcd does not support --power-loss: etcd does not record what it has synced",
             hint=HINT,
         )
+
+    def inspect(self, node: Node, config: ClusterConfig, identity: Identity) -> Inspection:
+        program, defect = self._programs[config.etcd_path][0].path, None
+        if not os.access(program, os.X_OK):
+            text = f"{node.name} could not start: its program {program} is missing"
+            defect = Conflict(text, hint="put it back, or conclave up --rolling --etcd PATH")
+        store = store_in(self._paths.database(node.name), identity.cluster_id, node.member_id)
+        return Inspection(store=store, defect=defect)
 
     def store_fault(self, node: Node) -> str:
         return store_fault(last_lines(self._paths.log(node.name), CRASH_LINES))

@@ -10,7 +10,6 @@ processes.
 
 from __future__ import annotations
 
-import asyncio
 import secrets
 from collections.abc import Awaitable, Callable, Collection, Iterable
 from typing import TYPE_CHECKING, Protocol, TypeAlias
@@ -18,6 +17,7 @@ from typing import TYPE_CHECKING, Protocol, TypeAlias
 import msgspec
 
 from conclave.cluster.faults.fault import InjectedFault
+from conclave.cluster.members.inspection import Inspection, Store
 from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.process.zygote import ForkedChild
 from conclave.cluster.resources.node_config import NodeResources, node_config
@@ -125,14 +125,11 @@ class Engine(Protocol):
         """Why `start` and `replace` cannot act on a member; "" = they can."""
         return ""
 
-    async def inspect(self, node: Node) -> None:
-        """Note in a node that does not serve what its machine shows, such as a missing store.
-
-        Raises:
-            ClusterError: the machine cannot be asked.
-        """
-        if node.database and node.starts and not await asyncio.to_thread(node.database.exists):
-            node.store_fault = node.store_fault or f"{node.database} is missing"
+    def inspect(self, node: Node, config: ClusterConfig, identity: Identity) -> Inspection:
+        """The store and the program of a node that the supervisor runs. It may block."""
+        is_there = node.database is not None and node.database.exists()
+        store = Store(directory=str(node.database), has_log=is_there, has_database=is_there)
+        return Inspection(store=store)
 
     def store_fault(self, node: Node) -> str:
         """`Node.store_fault` after a failed start. conclave's nodes report that themselves."""

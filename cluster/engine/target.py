@@ -167,7 +167,7 @@ class TargetEngine(ExternalEngine[TargetCluster]):
         return Identity(self._cluster.cluster_id, rows)
 
     def process_of(self, name: str) -> Outside:
-        return self._members[name].process
+        return msgspec.structs.replace(self._members[name].process, may_start=self.guard_of(name))
 
     def _network(self, name: str) -> OutsideOrder | None:
         """What the attendant of a member's network needs. A partition may cut off a member that it

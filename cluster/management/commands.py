@@ -21,6 +21,7 @@ from typing import Any
 
 from conclave.cluster.engine.own import Engine, OwnEngine
 from conclave.cluster.management.caller import caller_has_left
+from conclave.cluster.management.members.gate import Gate
 from conclave.cluster.management.methods import (
     METHODS,
     changes_cluster,
@@ -81,10 +82,12 @@ class Commands:
         supervisor: Supervisor,
         services: Services,
         random: Random,
+        gate: Gate,
         engine: Engine | None = None,
     ) -> None:
         """`engine` is that of the nodes; None = conclave's own."""
         self.engine = engine or OwnEngine()
+        self.gate = gate
         self.supervisor = supervisor
         self.services = services
         self.parts = Parts(services, supervisor.faults)

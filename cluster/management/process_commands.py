@@ -18,6 +18,8 @@ from typing import Protocol
 from conclave.cluster.management.caller import caller_has_left
 from conclave.cluster.management.commands import Action, Commands, Result, Subject
 from conclave.cluster.management.data.disk_loss import DiskLoss
+from conclave.cluster.management.members.maintenance import Maintenance
+from conclave.cluster.management.members.transfers import Transfers
 from conclave.cluster.management.params import (
     Kill,
     OnNodes,
@@ -27,7 +29,7 @@ from conclave.cluster.management.params import (
     Stop,
 )
 from conclave.cluster.management.parts import Part
-from conclave.cluster.management.rolling import Rolling
+from conclave.cluster.management.rolling import Rolling, await_catch_up
 from conclave.cluster.model.errors import BadRequest, ClusterError, Conflict
 from conclave.cluster.model.state import State
 from conclave.cluster.process.process import (
@@ -72,36 +74,66 @@ class NodeDisks(Protocol):
 class ProcessCommands:
     """Registers the commands."""
 
-    def __init__(self, commands: Commands, disks: NodeDisks) -> None:
+    def __init__(
+        self, commands: Commands, disks: NodeDisks, transfers: Transfers, maintenance: Maintenance
+    ) -> None:
         self._commands = commands
         self._supervisor = commands.supervisor
         self._services = commands.services
+        self._gate = commands.gate
         self._disks = disks
+        self._transfers = transfers
+        self._maintenance = maintenance
         commands.register(
+            start=self._start,
+            restart=self._restart,
             stop=self._stop,
             kill=self._kill,
             pause=self._pause,
             resume=self._resume,
             logs=self._logs,
         )
-        if not self._supervisor.config.is_connected:
-            commands.register(start=self._start)
 
     async def _start(self, params: Start) -> Result:
-        async def act(process: Subject) -> bool:
-            if isinstance(process, Part):
-                return await self._start_service_of(process) | await process.send("start")
-            keeper, was_down = self._commands.keeper_of(process), not process.live
-            if was_down and isinstance(process, Service):
-                for needed in self._services.needed_by(process):
-                    if not needed.live:
-                        await act(needed)
-            await keeper.start(process)
-            if params.wait:
-                await keeper.ready(process)
-            return was_down
+        """It does not wait for its turn, because a running operation may need these members."""
+        if self._maintenance.is_strict:
+            await self._gate.refresh()
+        subjects, nodes = self._commands.subjects(params, params.nodes), self._supervisor.nodes
+        coming = {each.name for each in subjects}
 
-        return await self._commands.on_each(params, act, self._start_waves)
+        def lacks_quorum() -> bool:
+            voters = (node.name for node in nodes if not node.learner)
+            present = sum(name in coming or not self._gate.why_down(name) for name in voters)
+            return present < nodes.quorum_needed
+
+        async def start_node(name: str) -> bool:
+            try:
+                if was_down := self._gate.why_down(name) is not None:
+                    await self._gate.start(name)
+                if params.wait and (was_down or nodes[name].state is State.STARTING):
+                    await self._gate.await_service(name, lacks_quorum)
+                return was_down
+            finally:
+                coming.discard(name)
+
+        async def act(subject: Subject) -> bool:
+            if isinstance(subject, Part):
+                return await self._start_service_of(subject) | await subject.send("start")
+            if isinstance(subject, Service):
+                return await self._start_service(subject, params)
+            return await start_node(subject.name)
+
+        return await self._commands.on_each(params, act, self._start_waves, subjects=subjects)
+
+    async def _start_service(self, service: Service, params: Start) -> bool:
+        was_down = not service.live
+        for needed in self._services.needed_by(service) if was_down else ():
+            if not needed.live:
+                await self._start_service(needed, params)
+        await self._services.start(service)
+        if params.wait:
+            await self._services.ready(service)
+        return was_down
 
     async def _start_service_of(self, part: Part) -> bool:
         """Start the service that runs a part, and wait until it is ready; False = it was up."""
@@ -116,25 +148,34 @@ class ProcessCommands:
             if isinstance(process, Part):
                 return await process.send("stop")
             left_ms = max(0.0, (deadline - time.monotonic()) * 1e3)
-            return await self._commands.keeper_of(process).end(process, left_ms)
+            if isinstance(process, Service):
+                return await self._services.end(process, left_ms)
+            return await self._gate.stop(process.name, left_ms, is_fault=True)
 
         # Each wave gets a share of the timeout, so that the last waves have time too.
         patience_s = params.timeout_ms / 1e3 / (len(self._services.names) + 1)
         return await self._commands.on_each(params, act, self._stop_waves, patience_s, harmful=True)
 
-    async def restart(self, params: RestartNodes) -> Result:
-        """The handler for the nodes that the supervisor starts, and for services."""
+    async def _restart(self, params: RestartNodes) -> Result:
+        return await self._maintenance.run("restart", partial(self._restart_now, params))
+
+    async def _restart_now(self, params: RestartNodes) -> Result:
+        self._maintenance.check_restart(params)
 
         async def act(process: Subject) -> bool:
             if isinstance(process, Part):
                 await self._start_service_of(process)
                 return await process.send("restart")
-            await self._commands.keeper_of(process).restart(process, params.timeout_ms)
+            if isinstance(process, Service):
+                await self._services.restart(process, params.timeout_ms)
+            else:
+                await self._gate.restart(process.name, params.timeout_ms, is_fault=True)
             return True
 
         if not params.rolling:
             return await self._commands.on_each(params, act, self._start_waves, harmful=True)
-        rolling = Rolling(self._commands, params, "restarted")
+        rolling = Rolling(self._commands, self._transfers, params, "restarted")
+        await rolling.check_returns()
 
         async def roll(node: Node | Part) -> bool:
             if isinstance(node, Part):
@@ -156,6 +197,8 @@ class ProcessCommands:
             if isinstance(process, Part):
                 return await signal_part(process, number, restart_delay_ms(params))
             keeper = self._commands.keeper_of(process)
+            if isinstance(process, Node) and number not in HARMLESS:
+                await self._gate.check_fault(process.name)
             await process.prepare(number)
             if number is not signal.SIGKILL:
                 sent = keeper.kill(process, number, params.restart_after_ms)
@@ -190,7 +233,7 @@ class ProcessCommands:
     async def _kill_each(self, params: Kill, act: Action) -> Result:
         if not (params.rolling or params.gap_ms):
             return await self._commands.on_each(params, act, harmful=True)
-        rolling = Rolling(self._commands, params, "killed")
+        rolling = Rolling(self._commands, self._transfers, params, "killed")
         if params.rolling:
             return await rolling.run(partial(self._kill_and_await, rolling, params, act))
         # The nodes stay down, so they are all hit in the end.
@@ -222,7 +265,7 @@ class ProcessCommands:
         )
         if node.starts > life:
             await self._supervisor.ready(node)
-            await rolling.caught_up(node)
+            await await_catch_up(self._supervisor, node)
         return True
 
     async def _end_at_once(
@@ -306,7 +349,9 @@ class ProcessCommands:
             else self._disks.log_path(each.name)
             for each in found
         }
-        if self._supervisor.config.is_connected and not any(map(_has_lines, paths.values())):
+        if self._supervisor.config.capabilities.follows_members and not any(
+            map(_has_lines, paths.values())
+        ):
             raise BadRequest(
                 f"conclave has no log of {listed(list(paths)) or 'any member'}, because it does "
                 "not run the members of an external etcd",

@@ -184,11 +184,15 @@ class NodeRegistry:
         finally:
             self._stores_are_equal = False
 
+    def settings_of(self, name: str) -> ClusterConfig:
+        """Those of a node's next process."""
+        return self._on_trial.get(name, self.config)
+
     def payload(self, name: str, *, any_node_serves: bool, donor: Node | None = None) -> bytes:
         """The encoded `NodeConfig` for a node's process. Creates the node's directory. At its first
         start, the node copies the files of the `donor`."""
         inner_folder(self._paths.database(name).parent)
-        config = self.started_with[name] = self._on_trial.get(name, self.config)
+        config = self.started_with[name] = self.settings_of(name)
         paths = self._paths.for_members()
         process_config = self._engine.process_config(
             config,
@@ -250,7 +254,7 @@ class NodeRegistry:
         )
 
     def _make_row(self, name: str, member_id: int, *, learner: bool = False) -> Node:
-        resources = self._resources[name]
+        resources, runs_members = self._resources[name], self.config.capabilities.runs_members
         scheme = "" if self._tls is None else "https://"
         return Node(
             name=name,
@@ -258,7 +262,7 @@ class NodeRegistry:
             endpoint=self._engine.client_url(name)
             or f"{scheme}{self.config.host}:{resources.port}",
             page=StatusPageReader(resources.page_path),
-            database=None if self.config.target else self._paths.database(name),
+            database=self._paths.database(name) if runs_members else None,
             learner=learner,
-            outside=bool(self.config.target),
+            outside=not runs_members,
         )

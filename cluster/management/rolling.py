@@ -4,8 +4,8 @@
 
 After a node has failed the check or has not recovered, no further running node is touched. After
 the client has left, no further node at all is touched, and the current one still comes back.
-A node that is removed in the meantime is passed over. On a connected cluster, `defrag` works this
-way too, and the leader is always last.
+A node that is removed in the meantime is passed over. On a cluster that others depend on, the
+leader is always last.
 """
 
 from __future__ import annotations
@@ -19,19 +19,20 @@ from conclave.cluster.management.commands import (
     INTERRUPTED,
     Action,
     Commands,
-    Handler,
     Result,
     Subject,
 )
+from conclave.cluster.management.members.gate import confirmed_voters
+from conclave.cluster.management.members.transfers import Transfers
 from conclave.cluster.management.order import S, leader_last
-from conclave.cluster.management.params import Defrag, Kill, RestartNodes, Transfer
+from conclave.cluster.management.params import Kill, RestartNodes, Transfer
 from conclave.cluster.management.parts import Part
-from conclave.cluster.model.document import HealthDocument
+from conclave.cluster.members.may_leave import FRAGILE_VOTERS_MAX
 from conclave.cluster.model.errors import BadRequest, ClusterError, NoSuchNode, Unsafe, WaitTimeout
 from conclave.cluster.model.state import State
 from conclave.cluster.process.process import START_TIMEOUT_MS
 from conclave.cluster.supervisor.catching_up import reporting
-from conclave.cluster.supervisor.health import obstacles
+from conclave.cluster.supervisor.supervisor import Supervisor
 from conclave.cluster.supervisor.table import Node
 
 
@@ -49,7 +50,8 @@ class Rolling:
     def __init__(
         self,
         commands: Commands,
-        params: Kill | RestartNodes | Defrag,
+        transfers: Transfers,
+        params: Kill | RestartNodes,
         done: str,
         *,
         can_force: bool = True,
@@ -57,12 +59,12 @@ class Rolling:
         self._commands = commands
         self._supervisor = commands.supervisor
         self._nodes = commands.supervisor.nodes
+        self._gate = commands.gate
+        self._transfers = transfers
         self._params = params
         self._done = done
-        self._is_rolling = isinstance(params, Defrag) or params.rolling
-        self._is_forced = not isinstance(params, Defrag) and params.force
-        self._is_external = commands.supervisor.config.is_connected
-        self._can_force = can_force and not self._is_external
+        self._is_strict = not commands.supervisor.config.capabilities.injects_faults
+        self._can_force = can_force and not self._is_strict
         self._refusal: ClusterError | None = None
         self._gap_due = False
         self._places: dict[str, int] = {}
@@ -71,7 +73,7 @@ class Rolling:
         commands.subjects(params, params.nodes)  # checks the size of the request
         for place, word in enumerate(word for each in params.nodes for word in each.split(",")):
             for subject in commands.subjects(params, [word]):
-                self._add(subject, 0 if self._is_external else place)
+                self._add(subject, 0 if self._is_strict else place)
         self._waiting = [subject.name for subject in self.subjects]
 
     def _add(self, subject: Subject, place: int) -> None:
@@ -104,7 +106,7 @@ class Rolling:
             except NoSuchNode:  # removed in the meantime
                 raise
             except ClusterError as error:
-                cause = "it has failed on {}" if self._is_external else "{} has not recovered"
+                cause = "it has failed on {}" if self._is_strict else "{} has not recovered"
                 away = ClusterError(f"not {self._done}, because {cause.format(subject.name)}")
                 if not caller_has_left():
                     self._refusal = self._refusal or (error if isinstance(error, Unsafe) else away)
@@ -141,7 +143,7 @@ class Rolling:
         come first, and the leader last. A node that the quorum needs is never left waiting."""
         nodes = self._nodes
         away = isinstance(subject, Node) and subject.state is not State.RUNNING
-        needed = away and nodes.voters_up <= nodes.quorum_needed and self._is_rolling
+        needed = away and nodes.voters_up <= nodes.quorum_needed and self._params.rolling
         return not needed, self._places[subject.name], not away
 
     def _check_caller(self) -> None:
@@ -163,122 +165,86 @@ class Rolling:
         with suppress(WaitTimeout):
             await self.until(lambda: False, for_ms, "pause")
 
+    async def check_returns(self) -> None:
+        """Check before the first restart that each node could start again. Raises like the gate."""
+        if self._is_strict or not self._params.force:
+            for node in (each for each in self.subjects if isinstance(each, Node)):
+                await self._gate.check_return(node.name)
+
     async def check(self, node: Node) -> None:
         """Wait until the cluster is seen to have a quorum without a node.
-
-        Only contact with the leader after this call counts, because a member that was cut off a
-        moment ago still looks healthy.
 
         Raises:
             Unsafe: it has none. The message names the members that are not healthy.
             ClusterError: the client has left.
         """
-        if not self._needs_check(node):
+        if self._params.force:
             return
-        supervisor = self._supervisor
-        asked_ms = supervisor.events.now_ms()
-
-        def spared() -> bool:
-            waited_ms = supervisor.events.now_ms() - asked_ms
-            health = supervisor.health.look()
-            enough = len(_quorum_without(node.name, health, waited_ms)) >= self._nodes.quorum_needed
-            # Without the leader, the followers need their links to each other.
-            leads = node.name == supervisor.readiness.leadership.leader
-            cut = not health["may_fail"] and any(r["code"] == "cut" for r in health["reasons"])
-            return (enough and not (leads and cut)) or not self._needs_check(node)
-
-        def hopeless() -> bool:
-            away = [each for each in self._nodes if not each.live or each.state is State.PAUSED]
-            left = self._nodes.voters - 1 - sum(not (each.learner or each.leaving) for each in away)
-            return left < self._nodes.quorum_needed
-
-        # Members need some time after an election, or after the restart of the node before.
-        with suppress(WaitTimeout):
-            patience_ms = supervisor.health.limits.commit_ms
-            await self.until(lambda: spared() or hopeless(), patience_ms, "health")
+        try:
+            await self._gate.check_leave([node.name], "restart")
+        except Unsafe as error:
+            self._check_caller()
+            error.message = f"not {self._done}, because {error.message}"
+            error.hint += "; --force accepts the outage" if self._can_force else ""
+            raise
         self._check_caller()
-        if not spared():
-            reasons = obstacles(supervisor.health.look())
-            causes = "; ".join(each["text"] for each in reasons if each["member"] != node.name)
-            raise Unsafe(
-                f"not {self._done}, because quorum would be lost: "
-                + (causes or "the other members are not confirmed to be connected to the leader"),
-                hint="conclave health"
-                + ("; --force accepts the outage" if self._can_force else ""),
-            )
 
-    async def hand_over(self, node: Node, transfer: Handler) -> None:
-        """Move leadership away from a node, and check again. Followers do not talk to each other,
-        so only a new leader shows whether they can."""
-        if node.name != self._supervisor.readiness.leadership.leader or not self._needs_check(node):
+    async def prepare(self, node: Node) -> None:
+        """Make sure that the cluster serves without a node. Raises like `check`.
+
+        A leader hands over first. Followers do not talk to each other, so only a new leader shows
+        whether they can.
+        """
+        await self.check(node)
+        leads = node.name == self._supervisor.readiness.leadership.leader
+        if not leads or self._params.force or self._nodes.voters <= FRAGILE_VOTERS_MAX:
             return
-        others = _quorum_without(node.name, self._supervisor.health.look(), float("inf"))
-        successors = [name for name in others if name in self._nodes]
+        able = confirmed_voters(self._supervisor.health.look(), float("inf"), may_lag=False)
+        successors = [name for name in able if name in self._nodes and name != node.name]
         # A successor that is restarted later would cost another election.
         successors.sort(key=lambda name: (name in self._waiting, -self._places.get(name, 0)))
         with suppress(ClusterError):  # the node tries again when it stops
-            await transfer(Transfer(to=next(iter(successors), None)))
+            await self._transfers.transfer(Transfer(to=next(iter(successors), None)))
         await self.check(node)
-
-    async def prepare(self, node: Node) -> None:
-        """Make sure that the cluster serves without a node. Raises like `check`."""
-        await self.check(node)
-        await self.hand_over(node, self._commands.handler("transfer"))
 
     async def restart(self, node: Node, timeout_ms: int) -> None:
         """Restart a prepared node, and wait until it has caught up, unless that needs more nodes.
 
         Raises:
-            ClusterError: it has not come back.
+            ClusterError: the gate has refused, or it has not come back.
         """
         was_away = node.state is not State.RUNNING
-        await self._supervisor.restart(node, timeout_ms)
+        is_fault = self._params.force and not self._is_strict
+        await self._gate.restart(node.name, timeout_ms, is_fault=is_fault)
         if not (was_away and self._nodes.voters_up < self._nodes.quorum_needed):
-            await self.caught_up(node)
-
-    async def caught_up(self, node: Node) -> None:
-        """Wait until a restarted node serves, and has applied what was committed by then.
-
-        Raises:
-            WaitTimeout: with the reasons.
-        """
-        supervisor = self._supervisor
-        commit: int | None = None
-
-        def back() -> bool:
-            nonlocal commit
-            states = {each["name"]: each["state"] for each in supervisor.health.look()["members"]}
-            page = node.page.status() if node.state is State.RUNNING else None
-            if page is None or states.get(node.name, "unavailable") == "unavailable":
-                return node.removed
-            if commit is None:
-                pages = (each.page.status() for each in self._nodes.serving)
-                commit = max(each.commit for each in pages if each)
-            return page.applied >= commit
-
-        deadline = Deadline(START_TIMEOUT_MS)
-        try:
-            with deadline.following(), reporting([node], self._nodes):
-                await self.until(back, deadline, f"waiting for {node.name} to recover")
-        except WaitTimeout as error:
-            message = supervisor.with_obstacles(error.message)
-            raise WaitTimeout(message, hint="conclave health") from None
-
-    def _needs_check(self, node: Node) -> bool:
-        """Whether the quorum must be checked before this node goes down. Not with one or two
-        voters: they lose the quorum in any case."""
-        votes = node.state is State.RUNNING and not node.learner and not node.removed
-        return votes and self._nodes.voters > 2 and not self._is_forced
+            await await_catch_up(self._supervisor, node)
 
 
-def _quorum_without(name: str, health: HealthDocument, within_ms: float) -> list[str]:
-    """The other voters that can commit a write: those that are healthy or only late, and lead or
-    were in touch with the leader within a time."""
-    late = {reason["member"] for reason in health["reasons"] if reason["code"] == "late"}
-    return [
-        member["name"]
-        for member in health["members"]
-        if member["name"] != name and member["voter"]
-        if member["state"] == "healthy" or member["name"] in late
-        if (member["contact_age_ms"] or 0.0) <= within_ms
-    ]
+async def await_catch_up(supervisor: Supervisor, node: Node) -> None:
+    """Wait until a node that was away serves, and has applied what was committed by then. The wait
+    ends when the client leaves.
+
+    Raises:
+        WaitTimeout: with the reasons.
+    """
+    commit: int | None = None
+
+    def back() -> bool:
+        nonlocal commit
+        states = {each["name"]: each["state"] for each in supervisor.health.look()["members"]}
+        page = node.page.status() if node.state is State.RUNNING else None
+        if page is None or states.get(node.name, "unavailable") == "unavailable":
+            return node.removed
+        if commit is None:
+            pages = (each.page.status() for each in supervisor.nodes.serving)
+            commit = max(each.commit for each in pages if each)
+        return page.applied >= commit
+
+    deadline, what = Deadline(START_TIMEOUT_MS), f"waiting for {node.name} to recover"
+    try:
+        with deadline.following(), reporting([node], supervisor.nodes):
+            await supervisor.until(lambda: back() or caller_has_left(), deadline, what)
+    except WaitTimeout as error:
+        raise WaitTimeout(
+            supervisor.with_obstacles(error.message), hint="conclave health"
+        ) from None

@@ -79,6 +79,8 @@ class Outside(msgspec.Struct, frozen=True, kw_only=True):
     """Exit code 0 = it runs, 255 = no answer, any other = it does not run. It may print the process
     ID, which shows a restart between two checks."""
     start: str = ""
+    may_start: str = ""
+    """Has to succeed before each `start`, also before that of a remedy. Else it prints why not."""
     start_timeout_s: float = COMMAND_S
     """The process has to run within this time after `start`."""
     stop: str = ""
@@ -401,7 +403,10 @@ class Attendant:
             return "pause", self._command("resume")
         action = "stop" if number in STOPPING else "kill"
         self._command(action, number)
-        return action, f"({self._outside.check}\n) || {{ {self._command('start')}\n}}"
+        start = self._command("start")
+        if guard := self._outside.may_start:
+            start = f"({guard}\n) && {{ {start}\n}}"
+        return action, f"({self._outside.check}\n) || {{ {start}\n}}"
 
     async def _arm(self, _: str, undo: str) -> None:
         """Arm the undo of a fault, unless it is armed already."""
@@ -468,6 +473,11 @@ class Attendant:
 
     async def _run(self, action: str, number: int = signal.SIGKILL) -> None:
         text = self._command(action, number)
+        if action == "start" and self._outside.may_start:
+            try:
+                await self._shell.run(self._outside.may_start)
+            except CommandFailed as failure:
+                raise CommandFailed("not started", failure.reason, failure.code) from None
         try:
             await self._shell.run(
                 text,

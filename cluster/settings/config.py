@@ -13,6 +13,7 @@ The data directory:
     supervisor.log, events.jsonl
     incidents.jsonl    elections and periods of trouble, with their causes and measurements
     started.json       nodes that have served
+    last-seen.json     the disk of each store, as of its member's last start
     backups.json       the result of the last scheduled backup
     recording.json     how far the changes are saved
     unsaved.json       why the last ones are not, if that is so
@@ -429,6 +430,10 @@ class ClusterPaths:
     @property
     def incidents(self) -> Path:
         return self.data / "incidents.jsonl"
+
+    @property
+    def last_seen(self) -> Path:
+        return self.data / "last-seen.json"
 
     @property
     def repairs(self) -> Path:

@@ -8,7 +8,9 @@ from typing import Final
 
 from conclave.cluster.diagnosis.steps.choice import OF_SPACE, Step, next_steps
 from conclave.cluster.diagnosis.steps.hints import Hints
-from conclave.cluster.diagnosis.steps.situation import Condition, Member, Situation, Space
+from conclave.cluster.diagnosis.steps.situation import Situation, Space
+from conclave.cluster.members.may_start import loss_of
+from conclave.cluster.members.member import Condition, Member
 from conclave.cluster.model.document import HealthDocument, HealthReason, MemberHealth, exit_reason
 from conclave.cluster.model.hints import NOSPACE
 from conclave.cluster.model.state import State
@@ -17,6 +19,7 @@ from conclave.cluster.supervisor.exit_cause import FAILPOINT
 from conclave.cluster.supervisor.health import ClusterFacts, alarms_of
 from conclave.cluster.supervisor.health_warnings import Outlook, nearly_full
 from conclave.cluster.supervisor.table import Node, Table
+from conclave.wording import command_for
 
 FAILED_STARTS: Final = 2
 """After so many, the store is a suspect, although no message blames it."""
@@ -47,6 +50,7 @@ def situation_of(
     full = Space(finding=NOSPACE, has_alarm=True) if "NOSPACE" in alarms else None
     return Situation(
         members=members,
+        cluster=facts.name,
         leader=facts.leader,
         serves=health["state"] != "unavailable",
         dispute=dispute,
@@ -84,10 +88,20 @@ def _member(
         finding="; ".join(each["text"] for each in reasons),
         unmanaged=facts.unmanaged.get(name, "") if node else "conclave has not started it",
     )
+    if node is not None:
+        member = replace(
+            member,
+            is_running=node.state is State.RUNNING and not node.removed,
+            release=node.version or None,
+            inspection=node.inspection,
+        )
+    if node is not None and node.state is State.PAUSED:
+        member = replace(member, advice=command_for(facts.name, f"resume {name}"))
+    is_absent = member.inspection is not None and member.inspection.has_no_process
     codes = {each["code"] for each in reasons}
     if node is not None and (node.state in COMING or node.timers or node.leaving):
         return replace(member, condition="away" if node.state is State.PAUSED else "starting")
-    if node is not None and (not node.live or node.is_absent) and "foreign" not in codes:
+    if node is not None and (not node.live or is_absent) and "foreign" not in codes:
         return _exited(member, node, nodes, runs_etcd=facts.runs_etcd)
     if condition := next((each for code, each in OF_DATA.items() if code in codes), None):
         return replace(member, condition=condition)
@@ -105,8 +119,12 @@ def _exited(member: Member, node: Node, nodes: Table, *, runs_etcd: bool) -> Mem
     if ended is not None:
         why = f"it was {reason} by a command" if ended["expected"] else exit_reason(ended)
         member = replace(member, finding=f"{node.name} is down: {why}")
-    if node.store_fault:
-        finding = f"{node.name} cannot use its store: {node.store_fault}"
+    store = node.inspection.store if node.inspection else None
+    if store is not None and store.missing_mount:
+        return replace(member, condition="down")
+    has_run = bool(node.starts) or node.database is None  # a new node has no store yet
+    if loss := node.store_fault or (has_run and loss_of(member)):
+        finding = f"{node.name} cannot use its store: {loss}"
         return replace(member, condition="lost", finding=finding)
     keeps_failing = node.failures >= FAILED_STARTS
     if reason == ExitClass.QUARANTINE.value:

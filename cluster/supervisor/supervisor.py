@@ -28,6 +28,7 @@ from conclave.cluster.host.deadline import Deadline
 from conclave.cluster.host.event import EventLog
 from conclave.cluster.host.installation import OWN
 from conclave.cluster.host.refusal import limit_behind, with_limit
+from conclave.cluster.members.inspection import Inspection
 from conclave.cluster.model.document import Exit, HealthDocument
 from conclave.cluster.model.errors import Conflict, WaitTimeout
 from conclave.cluster.model.state import State
@@ -198,6 +199,18 @@ class Supervisor(Processes[Node]):
         self.check_stores_free()
         await super().start(process)
 
+    def note_inspection(self, name: str, found: Inspection) -> None:
+        """Keep the inspection of a node that does not serve, for its next step."""
+        node = self.nodes.get(name)
+        if node is not None and (not node.live or node.state is State.UNKNOWN):
+            node.inspection = found
+
+    def note_external_start(self, name: str) -> None:
+        """A member of a connected cluster is being started. That has failed until it responds."""
+        if node := self.nodes.get(name):
+            node.failures, node.inspection = node.failures + 1, None
+        self.events.append("node.starting", name)
+
     def check_stores_free(self) -> None:
         """Raise `Conflict` if no node may start, because all stores are being replaced."""
         if self.stores_in_use:
@@ -280,7 +293,7 @@ class Supervisor(Processes[Node]):
         match change:
             case "starting":
                 node.kill_sent, node.exit_cause, node.refusal = False, NOTHING, ""
-                node.has_served, node.store_fault = False, ""
+                node.has_served, node.store_fault, node.inspection = False, "", None
             case "stopping":
                 self.faults.resumed(node.name)
             case "signalled" if facts["signal"] == signal.SIGKILL.name:

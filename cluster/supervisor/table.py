@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Protocol
 
 from conclave.cluster.diagnosis.sample import FullPort
+from conclave.cluster.members.inspection import Inspection
 from conclave.cluster.model.names import node_number
 from conclave.cluster.model.quorum import quorum_of
 from conclave.cluster.model.state import State
@@ -81,8 +82,14 @@ class Node(Process):
     """Whether its current or last process has served."""
     store_fault: str = ""
     """Why it cannot start with its store, if that was seen since it last ran."""
-    is_absent: bool = False
-    """A member of a connected cluster does not respond, and its machine has no process of it."""
+    inspection: Inspection | None = None
+    """The last one since it has stopped serving, or was started."""
+
+    @property
+    def was_ended(self) -> bool:
+        """Whether a command has ended its last process."""
+        is_stopped = self.state in (State.STOPPED, State.STOPPING)
+        return is_stopped or (self.exit is not None and self.exit["expected"])
 
     @property
     def pid(self) -> int | None:

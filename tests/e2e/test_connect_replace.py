@@ -20,7 +20,7 @@ def test_member_is_started_and_replaced_after_a_plan(etcd, home):
     etcd.connect(home)
 
     refused = home("replace", "a", "--yes")
-    assert "quorum would be at risk" in refused.stderr
+    assert "quorum would be lost" in refused.stderr
     assert "conclave start b" in refused.stderr
     unasked = home("start", "b")
     assert (unasked.returncode, etcd.pid("b")) == (2, 0)

@@ -18,6 +18,7 @@ from functools import cache
 from random import Random
 from typing import Any
 
+from conclave.cluster.drivers.supervised import SupervisedDriver
 from conclave.cluster.engine.own import OwnEngine
 from conclave.cluster.host.event import EventLog, read_events
 from conclave.cluster.management import condition
@@ -27,6 +28,8 @@ from conclave.cluster.management.commands import Commands
 from conclave.cluster.management.data.disk_loss import DiskLoss
 from conclave.cluster.management.fault_commands import FaultCommands
 from conclave.cluster.management.http import ManagementSocket
+from conclave.cluster.management.members.gate import Gate
+from conclave.cluster.management.members.maintenance import Maintenance
 from conclave.cluster.management.members.transfers import Transfers
 from conclave.cluster.management.process_commands import ProcessCommands
 from conclave.cluster.management.service_commands import ServiceCommands
@@ -35,6 +38,7 @@ from conclave.cluster.model.errors import BadRequest, Conflict, NoSuchNode, Star
 from conclave.cluster.model.link_selector import resolve_links
 from conclave.cluster.model.selector import Candidate, resolve
 from conclave.cluster.model.state import State
+from conclave.cluster.operations.turns import Turns
 from conclave.cluster.process.zygote import ForkedChild
 from conclave.cluster.resources import ports
 from conclave.cluster.resources.served_nodes import ServedNodes
@@ -311,11 +315,13 @@ class DaemonPort:
             lambda _: EtcdClient([]),
             Taps(supervisor, OwnEngine(), paths, "", None, LOCAL, fork_service, EVERYONE),
         )
-        self._verbs = Commands(supervisor, services, Random(1))
+        self._verbs = Commands(
+            supervisor, services, Random(1), Gate(supervisor, SupervisedDriver(supervisor))
+        )
         ClusterCommands(self._verbs, self)
-        processes = ProcessCommands(self._verbs, self)
-        transfers = Transfers(self._verbs, self.move_leader, lambda: None)
-        self._verbs.register(restart=processes.restart, transfer=transfers.transfer)
+        maintenance = Maintenance(self._verbs, Turns())
+        transfers = Transfers(self._verbs, maintenance, self.move_leader, lambda: None)
+        ProcessCommands(self._verbs, self, transfers, maintenance)
         self.actions = Actions(self._verbs, FaultCommands(self._verbs)).document
         ServiceCommands(self._verbs)
 

@@ -17,8 +17,12 @@ from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from typing import Final
 
-from conclave.cluster.diagnosis.steps.situation import Member, Situation, Space
+from conclave.cluster.diagnosis.steps.situation import Situation, Space
+from conclave.cluster.members.may_leave import may_leave
+from conclave.cluster.members.may_start import may_start
+from conclave.cluster.members.member import Member
 from conclave.cluster.model.document import HealthReason
+from conclave.cluster.model.errors import ClusterError
 from conclave.cluster.model.repair import Action
 from conclave.wording import listed
 
@@ -64,17 +68,19 @@ def next_steps(now: Situation) -> list[Step]:
 
 
 def _permitted(step: Step, now: Situation) -> Step:
-    """A start only helps an unfinished operation. Any other step waits for its end."""
+    """An unfinished operation holds up only the steps that change the members or the leader."""
     if not now.allows_maintenance and step.action not in FOR_A_PERSON:
         return replace(step, obstacle=OBSERVED)
-    return replace(step, obstacle=step.obstacle or now.unfinished * (step.action != "start"))
+    if step.action == "start" or step.action in OF_SPACE:
+        return step
+    return replace(step, obstacle=step.obstacle or now.unfinished)
 
 
 def _starts(now: Situation) -> Iterator[Step]:
     for member in now.members:
         if member.condition in ("down", "unseen"):
-            unseen = "it is not seen to have exited" * (member.condition == "unseen")
-            yield Step(
+            unseen = "it is not seen to have exited" if member.condition == "unseen" else ""
+            step = Step(
                 action="start",
                 node=member.name,
                 finding=member.finding,
@@ -82,6 +88,15 @@ def _starts(now: Situation) -> Iterator[Step]:
                 is_intended=member.is_intended,
                 advice=member.advice,
             )
+            yield _through_gate(step, member, now)
+
+
+def _through_gate(step: Step, member: Member, now: Situation) -> Step:
+    """A step that the gate would refuse has that reason, and costs no attempt."""
+    if member.inspection is None or member.unmanaged:
+        return step
+    refusal = may_start(member, now.cluster, with_new_store=step.action == "replace")
+    return replace(step, obstacle=refusal.message, advice=refusal.hint) if refusal else step
 
 
 def _replacements(now: Situation) -> Iterator[Step]:
@@ -92,7 +107,7 @@ def _replacements(now: Situation) -> Iterator[Step]:
             continue
         # Clients may have written to a member of another cluster, and got an acknowledgement.
         is_foreign = member.condition == "foreign"
-        yield Step(
+        step = Step(
             action="replace",
             node=member.name,
             finding=member.finding,
@@ -100,6 +115,7 @@ def _replacements(now: Situation) -> Iterator[Step]:
             obstacle=member.unmanaged or _against_replacement(member, now),
             is_intended=member.is_intended,
         )
+        yield _through_gate(step, member, now)
 
 
 def _against_replacement(member: Member, now: Situation) -> str:
@@ -108,17 +124,21 @@ def _against_replacement(member: Member, now: Situation) -> str:
         return "the other members are not a quorum"
     if now.dispute or (now.verified is not None and len(serving & now.verified) < now.quorum):
         return "the other members are not confirmed to agree"
-    absent = [
-        each.name
-        for each in now.voters
-        if each is not member and not each.serves
-        if each.condition != "corrupt" and not (each.condition == member.condition == "lost")
-    ]
-    # etcd would remove the member, and then refuse the new one. Source: etcdserver/server.go,
-    # mayAddMember. `replace` removes all lost members before it adds one.
-    if now.runs_etcd and absent:
-        return f"etcd adds no member without {listed(absent)}"
-    return ""
+    refusal = _may_replace([member], now)
+    if refusal and member.condition == "lost":  # `replace` removes all of them before it adds one
+        lost = [each for each in now.members if each.condition == "lost"]
+        refusal = _may_replace([each for each in lost if _takes_store(each, now)], now)
+    return refusal.message if refusal else ""
+
+
+def _may_replace(members: list[Member], now: Situation) -> ClusterError | None:
+    names = [each.name for each in members]
+    return may_leave(names, now.members, "replacement", now.cluster, runs_etcd=now.runs_etcd)
+
+
+def _takes_store(member: Member, now: Situation) -> bool:
+    refusal = member.inspection and may_start(member, now.cluster, with_new_store=True)
+    return not (member.unmanaged or refusal)
 
 
 def _alarm(now: Situation) -> Iterator[Step]:
@@ -158,8 +178,9 @@ def _against_defrag(space: Space, now: Situation) -> str:
     """A real etcd applies no write during its defragmentation, and the others must be a quorum."""
     if not now.serves:
         return NOT_SERVING
-    absent = [each.name for each in now.voters if not each.serves]
-    if absent and len(now.voters) - len(absent) <= now.quorum:
+    serving = [each.name for each in now.voters if each.serves]
+    if any(may_leave([name], now.members, "restart", now.cluster) for name in serving):
+        absent = [each.name for each in now.voters if not each.serves]
         return f"a defragmentation would risk the quorum without {listed(absent)}"
     return "it is not known how much of the database is history" * (space.contents == "unknown")
 

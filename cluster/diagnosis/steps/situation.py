@@ -6,49 +6,12 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Literal, TypeAlias
 
+from conclave.cluster.members.member import Member
 from conclave.cluster.model.document import HealthReason
+from conclave.cluster.model.quorum import quorum_of
 
-Condition: TypeAlias = Literal[
-    "healthy", "slow", "away", "starting", "unseen", "down", "lost", "corrupt", "foreign"
-]
-"""
-healthy, slow   it serves
-away            its process exists, but is paused, silent or cut off
-starting        it starts, stops, or waits for its restart
-unseen          it is not known whether its process exists
-down            it has exited, and nothing is known against its store
-lost            it has exited, and its store is gone or unusable
-corrupt         it runs, but its data differs from the majority's
-foreign         it runs as a member of another cluster, or of one of its own
-"""
 Contents: TypeAlias = Literal["unknown", "history", "fragmentation", "keys", "alarm"]
 """What fills a database. `alarm`: nothing does any more, but NOSPACE is still active."""
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Member:
-    name: str
-    voter: bool = True
-    condition: Condition = "healthy"
-    finding: str = ""
-    """A sentence about its problem, with its name."""
-    is_intended: bool = False
-    """A command or an injected fault has ended it."""
-    advice: str = ""
-    """The commands for the cause of its exit, if that needs more than a start."""
-    obstacle: str = ""
-    """Why a start is of no use now; "" = it may be."""
-    unmanaged: str = ""
-    """Why conclave can neither start nor replace it; "" = it can."""
-
-    @property
-    def serves(self) -> bool:
-        return self.condition in ("healthy", "slow")
-
-    @property
-    def has_step(self) -> bool:
-        """Whether `next_steps` answers its condition."""
-        return not self.serves and self.condition not in ("away", "starting")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -73,6 +36,8 @@ class SlowLeader:
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Situation:
     members: Sequence[Member]
+    cluster: str = "default"
+    """Its name, for hints."""
     leader: str | None = None
     serves: bool = True
     """The cluster commits writes, unless an alarm refuses them."""
@@ -97,4 +62,4 @@ class Situation:
 
     @property
     def quorum(self) -> int:
-        return len(self.voters) // 2 + 1
+        return quorum_of(len(self.voters))

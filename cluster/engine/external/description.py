@@ -15,7 +15,7 @@ from typing import Final
 
 import msgspec
 
-from conclave.cluster.engine.machines.machine import Machine
+from conclave.cluster.engine.external.machine import Machine
 from conclave.cluster.model.errors import BadRequest
 from conclave.cluster.settings.config import NODES_MAX, ClusterConfig, Identity
 from conclave.cluster.settings.tls import Credentials

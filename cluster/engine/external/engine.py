@@ -12,23 +12,23 @@ from __future__ import annotations
 import asyncio
 import os
 import time
+from collections.abc import Callable
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final, Generic, TypeVar
+from typing import Final, Generic, TypeVar
 
 import msgspec
 
 from conclave.cluster.engine.comparer import Comparer
 from conclave.cluster.engine.external.description import ExternalCluster, Secrets, described_in
 from conclave.cluster.engine.external.history_file import HistoryFile
+from conclave.cluster.engine.external.machine import Machine
 from conclave.cluster.engine.external.monitor import BATCH_S, Monitor
 from conclave.cluster.engine.external.tracker import Tracker
 from conclave.cluster.engine.external.view import View
-from conclave.cluster.engine.machines.machine import Machine
 from conclave.cluster.engine.own import Engine, Fork
 from conclave.cluster.faults.fault import InjectedFault
 from conclave.cluster.model import external
 from conclave.cluster.model.errors import BadRequest, ClusterError, Conflict
-from conclave.cluster.model.state import State
 from conclave.cluster.observe.login import TIMEOUT_S
 from conclave.cluster.process.attendant import Outside, OutsideOrder
 from conclave.cluster.process.zygote import ForkedChild
@@ -36,9 +36,6 @@ from conclave.cluster.resources.node_config import NodeResources
 from conclave.cluster.settings.config import ClusterConfig, ClusterPaths, Identity, save
 from conclave.cluster.supervisor.supervisor import Supervisor
 from conclave.cluster.supervisor.table import Node
-
-if TYPE_CHECKING:
-    from conclave.cluster.engine.machines.control import Control
 
 WITH_TOKEN: Final = frozenset(
     {"token", "kv.restore", "snapshot.save", "compact", "alarm.list", "alarm.disarm"}
@@ -59,10 +56,17 @@ class ExternalEngine(Engine, Generic[C]):
         self._cluster = cluster
         self._paths = paths
         self._secrets = Secrets.take()
+        self.password = self._secrets.password
+        self.guard_of: Callable[[str], str] = lambda _: ""
+        """`Outside.may_start` of a member. The driver sets it."""
 
     def login(self) -> tuple[str, str] | None:
         """The user. A token is not enough: a restarted member forgets it."""
         return (self._cluster.user, self._secrets.password) if self._cluster.user else None
+
+    def machine(self, name: str) -> Machine | None:
+        """The commands of a member in the target file."""
+        return self._secrets.machines.get(name)
 
     def process_of(self, name: str) -> Outside:
         """The commands that control the process of a member."""
@@ -168,52 +172,26 @@ class ConnectedEngine(ExternalEngine[ExternalCluster]):
 
     def process_of(self, name: str) -> Outside:
         """Raises `BadRequest` if the target file has no working commands for a restart."""
-        machine = self._machine(name)
+        machine = self.machine(name)
         if reason := machine.restart_refusal if machine else self._absence():
             text = f"cannot restart {name}: {reason}" + ", as of the last connect" * bool(machine)
             raise BadRequest(text, hint=self.check_hint)
         assert machine is not None
-        return machine.process()
+        return msgspec.structs.replace(machine.process(), may_start=self.guard_of(name))
 
     def can_repair(self, name: str) -> str:
         """Why `start` and `replace` cannot act on a member; "" = they can."""
-        machine = self._machine(name)
+        machine = self.machine(name)
         return machine.lack() if machine else self._absence()
 
-    def control(self, name: str) -> Control:
-        """The machine of a member. Raises `BadRequest` unless `can_repair` has no objection."""
+    def check_repairable(self, name: str) -> None:
+        """Raise `BadRequest` unless `can_repair` has no objection."""
         if reason := self.can_repair(name):
             raise BadRequest(f"cannot act on {name}: {reason}", hint=self.check_hint)
-        return self._control(name)
-
-    async def next_release(self, name: str) -> str:
-        """The release with which a member would start; "" = the target file does not tell."""
-        return await self._control(name).release() if self._machine(name) else ""
-
-    def releases(self) -> list[str]:
-        """Those that the members have reported last."""
-        return [each.version for each, _ in self.view.seen.values()]
-
-    def _control(self, name: str) -> Control:
-        from conclave.cluster.engine.machines.control import Control  # few connections need it
-
-        machine, log = self._secrets.machines[name], self._paths.log(name)
-        return Control(name, machine, log, self._secrets.password, self.check_hint)
-
-    async def inspect(self, node: Node) -> None:
-        """Its log counts only after a start has failed. A member that crashes at work may start."""
-        control = self.control(node.name)
-        found = await control.probe()
-        fault = f"{control.machine.data_dir} has none" * (not found.has_store)
-        if found.is_reachable and found.has_store and node.failures:
-            fault = await control.store_fault()
-        if node.state is not State.RUNNING:
-            node.is_absent = found.is_reachable and not found.is_running
-            node.store_fault = fault * found.is_reachable
 
     def peer_url(self, name: str) -> str:
-        """That of the member that it replaces. Raises like `control`."""
-        self.control(name)
+        """That of the member that it replaces. Raises like `check_repairable`."""
+        self.check_repairable(name)
         return self.view.description().peer_urls[name]
 
     @property
@@ -228,8 +206,8 @@ class ConnectedEngine(ExternalEngine[ExternalCluster]):
             return f"check the file and the member, then {again}"
         return f"{again} --target FILE --allow-maintenance"
 
-    def _machine(self, name: str) -> Machine | None:
-        return self._secrets.machines.get(name) if name in self._cluster.peer_urls else None
+    def machine(self, name: str) -> Machine | None:
+        return super().machine(name) if name in self._cluster.peer_urls else None
 
     def _absence(self) -> str:
         if file := self._cluster.target_file:

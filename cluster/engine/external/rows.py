@@ -152,7 +152,7 @@ class Rows:
         node.endpoint = member.endpoint or next(iter(member.advertised), "")
         node.hidden_endpoint = "" if member.responds else entrance
         if member.responds:
-            node.is_absent, node.store_fault, node.failures = False, "", 0
+            node.inspection, node.failures = None, 0
             event, facts = "node.serving", {}
         else:
             event = "node.exited" if verdict.state is State.EXITED else "node.unreachable"

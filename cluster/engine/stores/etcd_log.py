@@ -31,6 +31,7 @@ from fastcrc.crc32 import iscsi as crc32c
 
 from conclave.cluster.host.log_file import size_of
 from conclave.cluster.kubernetes.protobuf import Fields
+from conclave.cluster.members.inspection import Store
 from conclave.node.machine import wire
 from conclave.store.errors import Damaged
 
@@ -117,21 +118,17 @@ def write_seed(store: Path, cluster: int, member: int) -> None:
     file.write_bytes(b"".join(frames))
 
 
-def start_refusal(directory: Path, cluster: int) -> str:
-    """Why a member that has served must not start with this data directory; "" = it may.
-
-    etcd itself would start without data. A majority of such members forms an empty cluster.
-    """
-    if not log_files(directory):
-        return f"the database was lost: {directory} has no WAL"
-    if not (found := read_ids(directory)[0]):
-        return f"the WAL in {directory} is corrupt"
-    has_database = any(map(size_of, directory.glob("member/snap/*db")))
-    if not has_database and any(directory.glob("member/snap/*.snap")):  # the WAL is not all
-        return f"the database was lost: {directory} has no member/snap/db"
-    if found != cluster:
-        return f"the data belongs to cluster {found:x}, not to cluster {cluster:x}"
-    return ""
+def store_in(directory: Path, cluster: int, member: int) -> Store:
+    """Describe the data directory of a member with these IDs."""
+    ids = read_ids(directory)
+    return Store(
+        directory=str(directory),
+        has_log=bool(log_files(directory)),
+        has_database=bool(size_of(directory / "member/snap/db")),
+        has_snapshot=any(directory.glob("member/snap/*.snap")),
+        ids=ids if all(ids) else None,
+        expected_ids=(cluster, member),
+    )
 
 
 def join_refusal(directory: Path, member: int) -> str:

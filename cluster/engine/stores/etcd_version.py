@@ -1,4 +1,4 @@
-"""Reads the cluster version from the database of a real etcd that does not run.
+"""Reads the cluster version and the last release of a real etcd that does not run.
 
 Source: etcd server/storage/schema/membership.go.
 """
@@ -8,10 +8,14 @@ from __future__ import annotations
 import mmap
 from contextlib import suppress
 from pathlib import Path
+from typing import Final
 
-from conclave.cluster.engine.binary import minor_of
+from conclave.cluster.members.releases import minor_of
 from conclave.store.bolt import BoltReader
 from conclave.store.errors import Damaged
+
+STARTED: Final = b'"local-server-version":"'
+"""etcd logs this at each start, before its release."""
 
 
 def stored_version(directory: Path) -> tuple[int, ...]:
@@ -21,3 +25,13 @@ def stored_version(directory: Path) -> tuple[int, ...]:
         facts = {bytes(key): bytes(value) for key, value in BoltReader(content).items(b"cluster")}
         return minor_of(facts.get(b"clusterVersion", b"").decode())
     return ()
+
+
+def release_in_log(log: Path) -> str:
+    """That of the last start in a member's log, because its database has only the minor release.
+    "" = the log does not tell."""
+    with suppress(OSError, ValueError), open(log, "rb") as file:
+        content = mmap.mmap(file.fileno(), 0, prot=mmap.PROT_READ)
+        if (at := content.rfind(STARTED)) >= 0:
+            return content[at + len(STARTED) : at + len(STARTED) + 20].partition(b'"')[0].decode()
+    return ""

@@ -29,7 +29,7 @@ class DiskLoss:
         Raises:
             BadRequest, Conflict: they cannot.
         """
-        if self._supervisor.config.target:
+        if not self._supervisor.config.capabilities.runs_members:
             raise BadRequest("conclave does not manage the data of an external etcd")
         if self._supervisor.stores_in_use:
             raise Conflict("another command is using the stores", hint=self._command("status"))

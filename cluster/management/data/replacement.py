@@ -111,12 +111,15 @@ class Replacement:
         try:
             await self._take_steps(wanted, after)
         except ClusterError as error:
-            if wanted.result:
+            if self.placement.can_roll_back and not self._supervisor.closing:
+                await self._roll_back()
+                error.message += "; nothing was replaced, and the members keep their data"
+            elif wanted.result:
                 self.placement.tell_of_old(error, wanted.result)
             raise
         finally:
             # Nodes that fail with the new stores must not block the next operation.
-            if self._is_adopted and not self._supervisor.closing:
+            if self.intent and self._is_adopted and not self._supervisor.closing:
                 self._finish()
         if result := wanted.result:
             warnings = [*result["warnings"], *after.warnings]
@@ -129,6 +132,12 @@ class Replacement:
         if self.last is None:
             raise BadRequest("no recovery or restore is unfinished", hint="conclave status")
         return self.last
+
+    async def _roll_back(self) -> None:
+        """An operation that cannot go on must not keep the members down."""
+        self._finish()
+        self._is_adopted, self._supervisor.stores_in_use = True, False
+        await self.placement.resume()
 
     def _finish(self) -> None:
         intent.finish(self.paths)

@@ -1,4 +1,4 @@
-"""The commands that change the membership: add, promote, remove, replace. Also defrag.
+"""The commands that change the membership: add, promote, remove, replace.
 
 A command waits for its turn, and only then selects its nodes. It checks that the change is safe,
 and hands it to the controller.
@@ -15,26 +15,18 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 
 from conclave.cluster.client.patience import IDLE_MS
-from conclave.cluster.directories.space import check_room
 from conclave.cluster.host.deadline import Deadline
-from conclave.cluster.host.store_watch import StoreWatch
 from conclave.cluster.management import params as api
-from conclave.cluster.management.caller import caller_has_left
-from conclave.cluster.management.commands import INTERRUPTED, Commands, Result
+from conclave.cluster.management.commands import Commands, Result
 from conclave.cluster.management.members.controller import Controller
-from conclave.cluster.management.members.gain import Gain
+from conclave.cluster.management.members.defrag import Defragmentation
 from conclave.cluster.management.members.requests import CALL_S, Requests, deadline_after
-from conclave.cluster.management.members.transfers import Transfers
-from conclave.cluster.management.order import leader_last
 from conclave.cluster.management.registry import NodeRegistry
-from conclave.cluster.model.errors import BadRequest, ClusterError, Conflict, Degraded
-from conclave.cluster.model.state import State
+from conclave.cluster.model.errors import ClusterError, Conflict
 from conclave.cluster.operations.members.change import Change
 from conclave.cluster.operations.members.next_step import Actual
 from conclave.cluster.operations.turns import Turns
-from conclave.cluster.supervisor.status import recovery_hint
 from conclave.cluster.supervisor.table import Node
-from conclave.progress import report
 
 if TYPE_CHECKING:
     from conclave.cluster.engine.comparer import Comparer
@@ -54,6 +46,7 @@ class MemberCommands:
         registry: NodeRegistry,
         requests: Requests,
         controller: Controller,
+        defragmentation: Defragmentation,
         turns: Turns,
         comparer: Comparer | None,
     ) -> None:
@@ -61,6 +54,7 @@ class MemberCommands:
         self._comparer = comparer
         self._commands = commands
         self._supervisor = commands.supervisor
+        self._gate = commands.gate
         self._registry = registry
         self._requests = requests
         self._controller = controller
@@ -70,12 +64,9 @@ class MemberCommands:
             promote=partial(self._in_turn, "promote", self._promote),
             remove=partial(self._in_turn, "remove", partial(self._on_each, self._remove)),
             replace=self._replace_once,
+            defrag=partial(self._in_turn, "defrag", defragmentation.run),
             authenticate=self._authenticate,
         )
-
-    async def defrag(self, transfers: Transfers, params: api.Defrag) -> Result:
-        """The handler for all clusters except connected ones."""
-        return await self._in_turn("defrag", partial(self._defrag, transfers), params)
 
     async def compare(self) -> None:
         """Stop nodes whose member was removed while no supervisor ran, and count added members."""
@@ -104,8 +95,9 @@ class MemberCommands:
         names = self._absent(selectors)
         if (rest := [each for each in selectors if each not in names]) or not names:
             names += [node.name for node in self._commands.select_nodes(rest)]
+        await self._gate.refresh()
         for name in names:
-            await self._checked_replacement(name, deadline_after(IDLE_MS["replace"]))
+            await self._checked_replacement(name, deadline_after(IDLE_MS["replace"]), names)
         return names
 
     async def _in_turn(
@@ -119,6 +111,7 @@ class MemberCommands:
 
         async def work() -> Result:
             self._supervisor.check_not_stopping()
+            await self._gate.refresh()
             await self._controller.resume()
             return await handle(params, deadline)
 
@@ -174,8 +167,8 @@ class MemberCommands:
         return await self._commands.on_each_node(params, act)
 
     async def _remove(self, name: str, deadline: Deadline) -> bool:
-        if node := self._supervisor.nodes.get(name):
-            self._check_removable(node)
+        if name in self._supervisor.nodes:
+            await self._gate.check_leave([name], "removal")
         actual = await self._controller.observe(name, deadline)
         change = Change("remove", name, actual.node_id or actual.unstarted_id)
         await self._controller.perform(change, actual, deadline)
@@ -186,35 +179,57 @@ class MemberCommands:
         changes = self._controller.changes
         begun = {name for name, each in changes.by_node.items() if each.command == "replace"}
 
-        async def replace(name: str, deadline: Deadline) -> bool:
+        def has_ended(name: str) -> bool:
             node = self._supervisor.nodes.get(name)
-            has_ended = name in begun and name not in changes.by_node and node and node.live
-            return bool(has_ended) or await self._replace(name, deadline)
+            return name in begun and name not in changes.by_node and node is not None and node.live
 
-        return await self._in_turn("replace", partial(self._replace_all, replace), params)
+        return await self._in_turn("replace", partial(self._replace_all, has_ended), params)
 
-    async def _replace_all(self, act: Action, params: api.Change, deadline: Deadline) -> Result:
-        """A real etcd adds no member while a voter is down, so all such nodes leave first."""
+    async def _replace_all(
+        self, has_ended: Callable[[str], bool], params: api.Change, deadline: Deadline
+    ) -> Result:
+        """Check all nodes before the first one leaves. A real etcd may add no member while a voter
+        is down, so all such nodes leave first."""
+        absent = self._absent(params.nodes)
+        rest = [each for each in params.nodes if each not in absent]
+        names = [node.name for node in self._commands.select_nodes(rest)] if rest else []
+        due = [name for name in names if not has_ended(name)]
+        for name in due if len(due) > 1 else ():
+            await self._controller.steps.check(name)
         may_block = self._supervisor.config.engine == "etcd" and not self._controller.unfinished()
-        nodes = self._commands.select_nodes(params.nodes) if may_block else []
-        if len(down := [node for node in nodes if not node.live]) < 2:
-            return await self._on_each(act, params, deadline)
-        for node in down:
-            await self._replace(node.name, deadline, joins=False)
-        named = msgspec.structs.replace(params, nodes=tuple(node.name for node in nodes))
-        result = await self._on_each(act, named, deadline)
+        down = [name for name in due if may_block and self._gate.why_down(name)]
+        for name in down if len(down) > 1 else ():
+            await self._replace(name, deadline, down, joins=False)
+
+        async def replace(name: str, deadline: Deadline) -> bool:
+            return has_ended(name) or await self._replace(name, deadline)
+
+        named = msgspec.structs.replace(params, nodes=(*absent, *names) or params.nodes)
+        result = await self._on_each(replace, named, deadline)
         return {**result, "selector": " ".join(params.nodes)}
 
-    async def _replace(self, name: str, deadline: Deadline, *, joins: bool = True) -> bool:
-        change, actual = await self._checked_replacement(name, deadline)
+    async def _replace(
+        self, name: str, deadline: Deadline, named: Sequence[str] = (), *, joins: bool = True
+    ) -> bool:
+        change, actual = await self._checked_replacement(name, deadline, named)
         self._controller.steps.prepare(name)
         await self._controller.perform(change, actual, deadline, joins=joins)
         return True
 
-    async def _checked_replacement(self, name: str, deadline: Deadline) -> tuple[Change, Actual]:
-        """If a node is joining under that name and can go on, the change completes that."""
-        steps = self._controller.steps
-        await steps.check_quorum(name)
+    async def _checked_replacement(
+        self, name: str, deadline: Deadline, named: Sequence[str]
+    ) -> tuple[Change, Actual]:
+        """If a node is joining under that name and can go on, the change completes that.
+
+        Args:
+            named: the nodes of the same command. Those that are down leave together.
+        """
+        steps, nodes = self._controller.steps, self._supervisor.nodes
+        down = [each for each in named if each in nodes and self._gate.why_down(each)]
+        # A running node leaves only after those that are down have been replaced.
+        is_next = name in down or not down
+        if name in nodes and name not in self._controller.changes.by_node and is_next:
+            await self._gate.check_leave(down or [name], "replacement")
         actual = await self._controller.observe(name, deadline)
         node, earlier = self._supervisor.nodes.get(name), self._controller.changes.by_node.get(name)
         leaves = node is not None
@@ -225,62 +240,11 @@ class MemberCommands:
             learner = earlier.learner
         self._check_room_for_learner(actual.members, actual.node_id or actual.unstarted_id)
         if node is not None and leaves:
-            self._check_removable(node)
+            if earlier is not None:
+                await self._gate.check_leave([name], "removal")
             await steps.check(name)
             await self._check_data_for(name)
         return Change("replace", name, actual.node_id if leaves else 0, learner), actual
-
-    async def _defrag(self, transfers: Transfers, params: api.Defrag, deadline: Deadline) -> Result:
-        """etcd's maintenance request. It changes no membership, but needs the same client."""
-        nodes = self._commands.select_nodes(params.nodes)
-        gain = Gain(self._supervisor, self._requests, params.if_free)
-        failed: list[str] = []
-
-        async def act(node: Node) -> bool:
-            if gain.skips_learner(node):
-                return False
-            if node.state is not State.RUNNING:
-                raise Degraded(f"the node is {node.state.value}", hint="conclave status")
-            if failed:  # the same cause could take this node down too
-                raise ClusterError(f"skipped, because it has failed on {failed[0]}")
-            if caller_has_left():
-                raise ClusterError(f"skipped, {INTERRUPTED}")
-            if await gain.is_too_small(node, deadline):
-                return False
-            self._commands.check_hit("defrag", [node.name])
-            try:
-                with self._commands.hitting([node.name]):
-                    await self._check_room_for_rewrite(node)
-                    if self._supervisor.config.engine == "etcd":
-                        with suppress(ClusterError):  # a drill's faults or plan may forbid it
-                            await transfers.hand_over(node)
-                    await self._defragment(node, deadline)
-            except ClusterError:
-                failed.append(node.name)
-                raise
-            await gain.note_defragmented(node)
-            return True
-
-        order = partial(leader_last, self._supervisor.readiness.leadership, lambda _: ())
-        return await gain.reported(self._commands.on_each(params, act, order, subjects=nodes))
-
-    async def _defragment(self, node: Node, deadline: Deadline) -> None:
-        watch = StoreWatch(node.database, node.pid) if node.database else None
-
-        def time_left() -> float:
-            if watch is not None:
-                watch.look(f"defragmenting {node.name}")
-            return deadline.left_s
-
-        request = (await self._requests.client()).defragment
-        try:
-            await asyncio.to_thread(request, node.direct_endpoint, deadline.left_s, time_left)
-        except ClusterError as error:
-            if not deadline.left_s:
-                late = f"cannot defragment it: {deadline.expiry}"
-                error.message = self._supervisor.with_obstacles(late)
-            raise
-        report(f"{node.name} is defragmented", 0)
 
     async def _authenticate(self, params: api.Authenticate) -> Result:
         login = params.user, params.password
@@ -290,15 +254,12 @@ class MemberCommands:
                 deadline_after(LOGIN_MS),
             )
             self._requests.keep_login(login)
-        return {"user": params.user, "per_call": self._supervisor.config.is_connected}
+        return {
+            "user": params.user,
+            "per_call": self._supervisor.config.capabilities.login_per_command,
+        }
 
     # Checks.
-
-    async def _check_room_for_rewrite(self, node: Node) -> None:
-        """A real etcd writes a second database. Unlike a node, it does not check the space."""
-        if self._supervisor.config.engine == "etcd" and node.database is not None:
-            _, needed = await self._requests.database_bytes(node)
-            check_room("the defragmentation", node.database, needed)
 
     async def _check_data_for(self, name: str) -> None:
         """A new node copies the leader's data, which would then be that of the majority."""
@@ -324,27 +285,4 @@ class MemberCommands:
                 f"{name or f'member {member_id:x}'} is already a learner, and only one learner is "
                 "allowed at a time",
                 hint=way_out or f"etcdctl member remove {member_id:x}",
-            )
-
-    def _check_removable(self, node: Node) -> None:
-        """Check that enough voters remain. The members check too, but consider a node alive that
-        has just died."""
-        if len(self._supervisor.nodes) == 1:
-            raise BadRequest(
-                "the last node cannot be removed",
-                hint=recovery_hint(self._supervisor) or "conclave add, then run the command again",
-            )
-        if node.learner:
-            return
-        nodes = self._supervisor.nodes
-        voters, serving = nodes.voters - 1, nodes.voters_up - (node.state is State.RUNNING)
-        if serving <= voters // 2:
-            paused = [
-                each.name for each in nodes if each.state is State.PAUSED and each is not node
-            ]
-            revive = f"conclave resume {' '.join(paused)}" if paused else "conclave start down"
-            raise Degraded(
-                f"quorum would be lost: without {node.name} only {serving} of {voters} voters "
-                "would be serving",
-                hint=recovery_hint(self._supervisor) or revive,
             )

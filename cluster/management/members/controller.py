@@ -22,6 +22,7 @@ from conclave.cluster.management.members.requests import (
     left_ms,
 )
 from conclave.cluster.management.members.steps import Steps
+from conclave.cluster.management.members.transfers import Transfers
 from conclave.cluster.model.document import Event
 from conclave.cluster.model.errors import ClusterError, NotReady, WaitTimeout
 from conclave.cluster.model.hints import AS_ROOT, for_cluster
@@ -61,17 +62,19 @@ class Controller:
         steps: Steps,
         paths: ClusterPaths,
         requests: Requests,
+        transfers: Transfers,
     ) -> None:
         self._supervisor = supervisor
         self.steps = steps
         self._paths = paths
         self._requests = requests
+        self._transfers = transfers
         self.changes = Changes(paths)
         self._inherited = self.changes.by_node
         """The changes of an earlier supervisor that this one has not tried yet."""
         self._obstacles: dict[str, ClusterError] = {}
         """The error of the last attempt, by node."""
-        if not supervisor.config.is_connected:
+        if supervisor.config.capabilities.runs_members:
             supervisor.events.follow(self._on_event)
 
     def unfinished(self) -> list[Unfinished]:
@@ -207,7 +210,6 @@ class Controller:
             node = self._supervisor.nodes.get(name)
             match step:
                 case Step.REMOVE:
-                    await steps.release(name)
                     await self._remove(change.old_id, node, deadline)
                     del members[change.old_id]
                 case Step.RETIRE:
@@ -232,6 +234,10 @@ class Controller:
                     raise steps.down_error(name)
 
     async def _remove(self, member_id: int, node: Node | None, deadline: Deadline) -> None:
+        """A removed leader costs the clients an election timeout, which only a drill may want."""
+        if node is not None and not self._supervisor.config.capabilities.injects_faults:
+            with suppress(ClusterError):
+                await self._transfers.hand_over(node)
         await self._requests.ask(
             lambda members, endpoints: members.remove(endpoints, member_id, CALL_S),
             deadline,

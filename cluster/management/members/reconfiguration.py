@@ -22,6 +22,8 @@ from conclave.cluster.host.refusal import refusal as disk_refusal
 from conclave.cluster.management.caller import without_caller
 from conclave.cluster.management.commands import Commands, Result
 from conclave.cluster.management.members.requests import Requests
+from conclave.cluster.management.members.transfers import Transfers
+from conclave.cluster.management.members.upgrade import check_release
 from conclave.cluster.management.params import Reconfigure, RestartNodes
 from conclave.cluster.management.registry import NodeRegistry
 from conclave.cluster.management.rolling import Rolling
@@ -61,6 +63,7 @@ class Reconfiguration:
         registry: NodeRegistry,
         paths: ClusterPaths,
         requests: Requests,
+        transfers: Transfers,
         turns: Turns,
     ) -> None:
         """Register the command."""
@@ -69,6 +72,7 @@ class Reconfiguration:
         self._registry = registry
         self._paths = paths
         self._requests = requests
+        self._transfers = transfers
         self._turns = turns
         self._intent = SettingsChange(paths, registry.config)
         self._is_spreading = False
@@ -102,11 +106,6 @@ class Reconfiguration:
 
     async def _reconfigure(self, params: Reconfigure) -> Result:
         began_ms = self._supervisor.events.now_ms()
-        if self._registry.config.target:
-            raise BadRequest(
-                "conclave does not start the members of an external etcd",
-                hint="change their flags where they are started",
-            )
         try:
             done = await self._turns.run("up --rolling", lambda: self._change(params.settings))
         except OSError as error:
@@ -143,16 +142,16 @@ class Reconfiguration:
             return
         await asyncio.to_thread(self._commands.engine.check_settings, new)
         if release := self._commands.engine.release_with(new):
-            from conclave.cluster.management.members.upgrade import check_release  # few need it
-
-            versions = [node.version for node in self._supervisor.nodes]
-            await check_release(self._requests, versions, "the nodes", release)
+            last = {node.name: node.version for node in self._supervisor.nodes}
+            await check_release(self._requests, last, last.keys(), release)
         if new.quota_backend_bytes != old.quota_backend_bytes:
             await self._check_quota(_quota_bytes(new))
         supervisor = self._supervisor
         for node in supervisor.nodes.serving:  # on a full disk, it would not start again
             folder = self._paths.folder(node.name)
             await asyncio.to_thread(check_room, f"the restart of {node.name}", folder, 0)
+            with self._registry.trying(node.name, new):
+                await self._commands.gate.check_return(node.name)
         with suppress(WaitTimeout):  # an election may be under way
             await supervisor.until(
                 lambda: supervisor.health.ready() or supervisor.nodes.lacks_quorum,
@@ -300,7 +299,7 @@ class Reconfiguration:
 
     def _rolling(self) -> Rolling:
         """For the present nodes."""
-        return Rolling(self._commands, ALL_NODES, "restarted", can_force=False)
+        return Rolling(self._commands, self._transfers, ALL_NODES, "restarted", can_force=False)
 
     def _live(self) -> list[Node]:
         """The nodes that have a process, and keep it."""

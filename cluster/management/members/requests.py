@@ -34,6 +34,7 @@ class Requests:
         """`load_members` is called in threads, and imports modules."""
         self._supervisor = supervisor
         self._load_members = load_members
+        self._is_per_command = supervisor.config.capabilities.login_per_command
         self.kept_login: tuple[str, str] | None = None
         """Of `authenticate`."""
 
@@ -41,11 +42,11 @@ class Requests:
     def login(self) -> tuple[str, str] | None:
         """The user and password for a real etcd with authentication. Never stored. On a connected
         cluster, each command brings its own."""
-        return caller_login() if self._supervisor.config.is_connected else self.kept_login
+        return caller_login() if self._is_per_command else self.kept_login
 
     def keep_login(self, login: tuple[str, str]) -> None:
         """Use a login for later commands, unless the cluster is a connected one."""
-        if not self._supervisor.config.is_connected:
+        if not self._is_per_command:
             self.kept_login = login
 
     async def client(self) -> Members:

@@ -4,9 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 
+import msgspec
+
 from conclave.cluster.management.commands import Commands, Result
+from conclave.cluster.management.members.maintenance import Maintenance
 from conclave.cluster.management.params import Transfer
-from conclave.cluster.model.errors import BadRequest, Conflict, Degraded
+from conclave.cluster.model.errors import BadRequest, Conflict, Degraded, Unsafe
 from conclave.cluster.model.selector import Candidate, resolve
 from conclave.cluster.model.state import State
 from conclave.cluster.supervisor.table import Node
@@ -19,14 +22,40 @@ class Transfers:
     """The transfers of one cluster."""
 
     def __init__(
-        self, commands: Commands, move_leader: MoveLeader, on_transfer: Callable[[], None]
+        self,
+        commands: Commands,
+        maintenance: Maintenance,
+        move_leader: MoveLeader,
+        on_transfer: Callable[[], None],
     ) -> None:
-        """`on_transfer` is called after each. The events of a real etcd do not show that an
-        election was a transfer."""
+        """Register the command. `on_transfer` is called after each transfer, because the events of
+        a real etcd do not show that an election was one."""
         self._commands = commands
         self._supervisor = commands.supervisor
         self._move_leader = move_leader
         self._on_transfer = on_transfer
+        self._maintenance = maintenance
+        commands.register(transfer=self._transfer)
+
+    async def _transfer(self, params: Transfer) -> Result:
+        return await self._maintenance.run("transfer", lambda: self.transfer(self._safe(params)))
+
+    def _safe(self, params: Transfer) -> Transfer:
+        """A transfer blocks writes until the new leader has caught up, or it times out."""
+        if not self._maintenance.is_strict:
+            return params
+        supervisor = self._supervisor
+        leader, health = supervisor.readiness.leadership.leader, supervisor.health.look()
+        if leader is None or health["state"] == "unavailable":
+            text = supervisor.with_obstacles("transfer requires a quorum")
+            raise Unsafe(text, hint="conclave health")
+        self._maintenance.check_responding(leader)
+        healthy = {e["name"] for e in health["members"] if e["state"] == "healthy" and e["voter"]}
+        chosen = [node.name for node in self._commands.select_nodes([params.to or "followers"])]
+        if not (able := [name for name in chosen if name in healthy]):
+            text = supervisor.with_obstacles("only a healthy voter can become the leader")
+            raise Unsafe(text, hint="conclave health")
+        return msgspec.structs.replace(params, to=",".join(chosen) if params.to else able[0])
 
     async def transfer(self, params: Transfer) -> Result:
         """Return when the new leader leads."""
@@ -54,8 +83,8 @@ class Transfers:
         return {"from": leader.name, "to": to.name, "term": leadership.term, "ms": ms}
 
     async def hand_over(self, node: Node) -> bool:
-        """Let a healthy voter lead instead of a real etcd that is about to be defragmented. Every
-        lease is renewed at the leader, which would make the clients of all members wait.
+        """Let a healthy voter lead instead of a real etcd that is about to be defragmented or
+        removed. The clients of all members would wait for it, or for an election.
 
         Returns whether the node led, and had such a successor. Raises like `transfer`.
         """

@@ -1,46 +1,40 @@
-"""Decides whether a member of a real etcd may start with another release.
-
-etcd's *cluster version* is the oldest minor release among all members, including those that are
-down. A member may be of that release or of the next. An older one exits, and a newer one is not
-supported. Source: etcd server/etcdserver/version (monitor.go, downgrade.go).
-"""
+"""Asks a real etcd for its cluster version, to check the release with which members would start."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable
-from typing import TYPE_CHECKING, Final
+from collections.abc import Collection, Mapping
+from typing import Final
 
-from conclave.cluster.engine.binary import check_change, minor_of, next_minor
 from conclave.cluster.management.members.requests import Requests
-
-if TYPE_CHECKING:
-    from conclave.cluster.engine.external.engine import ConnectedEngine
+from conclave.cluster.members.releases import check_change, minor_of, next_minor
 
 SETTLE_S: Final = 5.0
 """The leader raises the cluster version within 4 s after the last member's upgrade."""
 
 
-async def check_release(requests: Requests, versions: Iterable[str], who: str, new: str) -> None:
-    """Check the release with which a member would start. An unknown one passes.
+async def check_release(
+    requests: Requests, last: Mapping[str, str], names: Collection[str], new: str | None
+) -> None:
+    """Check the release with which some members would start. An unknown one passes.
 
     Args:
-        versions: those with which the members have run last.
-        who: the subject of the message.
+        last: the release with which each member of the cluster has run last.
 
     Raises:
-        Conflict: it skips a minor release, or goes back to one that the data has left.
+        Conflict: as `check_change`.
     """
-    wanted, oldest = minor_of(new), min(filter(None, map(minor_of, versions)), default=())
-    if not (wanted and oldest) or wanted == oldest:
+    wanted, oldest = (
+        minor_of(new or ""),
+        min(filter(None, map(minor_of, last.values())), default=()),
+    )
+    if not (new and wanted and oldest) or wanted == oldest:
         return
     current = minor_of(await requests.cluster_version()) or oldest
     if current < oldest and wanted <= next_minor(oldest):
         await asyncio.sleep(SETTLE_S)
         current = minor_of(await requests.cluster_version()) or oldest
-    check_change(who, new, current)
-
-
-async def check_member(requests: Requests, engine: ConnectedEngine, name: str) -> None:
-    """As `check_release`, for the program on the machine of a connected cluster's member."""
-    await check_release(requests, engine.releases(), name, await engine.next_release(name))
+    # A member that has already run that release may do so again.
+    is_upgraded = all(minor_of(last.get(name, "")) == wanted for name in names)
+    who = next(iter(names)) if len(names) == 1 else "the nodes"
+    check_change(who, new, current, () if is_upgraded else last.values())

@@ -121,6 +121,7 @@ class Repairs:
         return Survey(
             self._supervisor,
             self._commands.engine,
+            self._commands.gate,
             self._diagnosis,
             self._comparer,
             self._access,

@@ -13,6 +13,7 @@ from conclave.cluster.diagnosis.steps.choice import Step, next_steps
 from conclave.cluster.diagnosis.steps.situation import Situation
 from conclave.cluster.engine.own import Engine
 from conclave.cluster.management.diagnosis_commands import DiagnosisCommands
+from conclave.cluster.management.members.gate import Gate
 from conclave.cluster.model.diagnosis import Cause
 from conclave.cluster.model.errors import ClusterError
 from conclave.cluster.model.state import State
@@ -54,6 +55,7 @@ class Survey:
         self,
         supervisor: Supervisor,
         engine: Engine,
+        gate: Gate,
         diagnosis: DiagnosisCommands,
         comparer: Comparer | None,
         access: Callable[[], Access],
@@ -61,6 +63,7 @@ class Survey:
     ) -> None:
         self._supervisor = supervisor
         self._engine = engine
+        self._gate = gate
         self._diagnosis = diagnosis
         self._comparer = comparer
         self._access = access
@@ -108,7 +111,7 @@ class Survey:
         node = self._supervisor.nodes.get(name)
         if node is not None and (not node.live or node.state is State.UNKNOWN):
             with suppress(ClusterError):  # a start will report that
-                await self._engine.inspect(node)
+                await self._gate.inspect(name)
 
     async def _compare(self) -> frozenset[str]:
         """A new member copies one member's data, and so makes it that of the majority. Hashes cost

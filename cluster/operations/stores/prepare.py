@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from conclave.cluster.directories.space import DiskLow, check_room, keeping_reserve
-from conclave.cluster.engine.machines.scripts import ASIDE
+from conclave.cluster.engine.external.machine import ASIDE
 from conclave.cluster.model.errors import BadRequest
 from conclave.cluster.model.recovery import Bump, OperationName, RecoveryPlan, Replaced, check_plan
 from conclave.cluster.operations.stores import aside, intent

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from conclave.cluster.engine.binary import find_etcd, minor_of, minor_text
+from conclave.cluster.engine.binary import find_etcd
 from conclave.cluster.engine.external.description import ExternalCluster
+from conclave.cluster.members.releases import minor_of, version_text
 from conclave.cluster.model.errors import ClusterError, Conflict
 from conclave.node.storage.snapshot_file import SnapshotFile
 
@@ -17,7 +18,7 @@ def check_program(cluster: ExternalCluster, name: str) -> None:
     """
     oldest = _oldest(cluster)
     hint = (
-        f"put etcd {minor_text(oldest) or '3'} and its etcdutl on this machine, name "
+        f"put etcd {version_text(oldest) or '3'} and its etcdutl on this machine, name "
         f"that etcd under 'etcd' in the target file, then conclave connect {name}"
     )
     try:
@@ -25,7 +26,9 @@ def check_program(cluster: ExternalCluster, name: str) -> None:
     except ClusterError as error:
         raise Conflict(f"cannot build the members' stores: {error.message}", hint=hint) from error
     if oldest and etcd.release.numbers[:2] != oldest:
-        text = f"the members run etcd {minor_text(oldest)}, but {etcd.path} is {etcd.release.text}"
+        text = (
+            f"the members run etcd {version_text(oldest)}, but {etcd.path} is {etcd.release.text}"
+        )
         raise Conflict(text, hint=hint)
 
 
@@ -39,8 +42,8 @@ def check_snapshot(cluster: ExternalCluster, snapshot: SnapshotFile) -> None:
     oldest, own = _oldest(cluster), minor_of(recorded.decode(errors="replace"))
     if oldest and own and own > oldest:
         raise Conflict(
-            f"{snapshot.name} is from etcd {minor_text(own)}, "
-            f"which etcd {minor_text(oldest)} cannot read",
+            f"{snapshot.name} is from etcd {version_text(own)}, "
+            f"which etcd {version_text(oldest)} cannot read",
             hint="upgrade the members first, or use a snapshot of their release",
         )
 

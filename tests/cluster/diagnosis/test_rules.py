@@ -20,8 +20,9 @@ from conclave.cluster.diagnosis.sample import (
     Process,
     Sample,
 )
-from conclave.cluster.diagnosis.steps.situation import Member, Situation, Space
+from conclave.cluster.diagnosis.steps.situation import Situation, Space
 from conclave.cluster.management.methods import refused_in
+from conclave.cluster.members.member import Member
 from conclave.cluster.model.capabilities import OBSERVED
 from conclave.cluster.model.document import ReasonCode
 

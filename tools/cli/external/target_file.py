@@ -9,15 +9,12 @@ import click
 from msgspec.structs import replace
 
 from conclave.cluster.engine.external.description import ExternalCluster, endpoint_of
-from conclave.cluster.engine.machines.machine import Machine
-from conclave.cluster.process.password import masked
+from conclave.cluster.engine.external.machine import Machine
 from conclave.tools.cli.external.access import VARIABLES, Options, reached_at
-from conclave.tools.drill.target.commands import own_commands, preset_of, shell_of, start_timeout_s
 from conclave.tools.drill.target.file import load_target
+from conclave.tools.drill.target.machines import machines_of
 from conclave.tools.drill.target.survey import client_files, login_of
-from conclave.tools.drill.target.trial import Trial, try_commands
-from conclave.tools.scenario.plan.variable import variables_in
-from conclave.tools.scenario.secret.hiding import hide_variables
+from conclave.tools.drill.target.trial import try_commands
 from conclave.transport.tls import ClientFiles
 
 
@@ -65,33 +62,4 @@ class TargetFile:
 
     def machines(self) -> dict[str, Machine]:
         """Try the commands in a harmless form, and return them by name."""
-        return {
-            each.name: self._machine(each) for each in try_commands(self._target, self.password)
-        }
-
-    def _machine(self, trial: Trial) -> Machine:
-        target, name = self._target, trial.name
-        member, preset = target.members[name], preset_of(target, name)
-        found = preset.commands | own_commands(member)
-        commands = {key: text for key, text in found.items() if key in ("check", "stop", "start")}
-        hide, refusal = hide_variables(variables_in(target)), ""
-        if "stop" not in trial.actions:
-            failures = "; ".join(f"{action}: {why}" for action, why in trial.failures.items())
-            missing = "the target file needs its commands 'stop' and 'start'"
-            refusal = trial.obstacle or failures or missing
-        return Machine(
-            via=hide(member.via),
-            shell=shell_of(member),
-            sudo=member.sudo,
-            commands={
-                **commands,
-                "logs": str(member.logs or preset.logs),
-                "version": str(member.version or preset.version),
-                "settings": preset.settings,
-            },
-            shown={action: masked(hide(text), self.password) for action, text in commands.items()},
-            start_timeout_s=start_timeout_s(target, name),
-            data_dir=str(member.data_dir),
-            obstacle=trial.obstacle,
-            restart_refusal=refusal,
-        )
+        return machines_of(self._target, try_commands(self._target, self.password), self.password)

@@ -9,7 +9,7 @@ from __future__ import annotations
 import shlex
 from typing import Final
 
-from conclave.cluster.engine.machines.machine import BY_OWNER
+from conclave.cluster.engine.external.machine import BY_OWNER
 from conclave.cluster.process.shell import COMMAND_S
 from conclave.cluster.process.shell import with_sudo as as_root
 from conclave.tools.drill.target.file import LOCAL, Member, Target

@@ -19,6 +19,7 @@ from conclave.tools.drill.report.archive import standalone_reports
 from conclave.tools.drill.run.cluster import lock_cluster, unique_cluster_name
 from conclave.tools.drill.target.commands import commands_of, shell_of, start_timeout_s
 from conclave.tools.drill.target.file import Target
+from conclave.tools.drill.target.machines import machines_of
 from conclave.tools.drill.target.preset import OF_PROCESS
 from conclave.tools.drill.target.room import allowance_bytes
 from conclave.tools.drill.target.survey import LiveMember, client_files, login_of
@@ -61,8 +62,9 @@ def controlled(
     )
     config = replace(cluster.config(unique_cluster_name()), ephemeral=True, port_base=ANY_PORTS)
     start_s = max(member.process.start_timeout_s for member in cluster.members)
+    password = login[1] if login else ""
     with (
-        Secrets(password=login[1] if login else "").passed(),
+        Secrets(password=password, machines=machines_of(target, trials, password)).passed(),
         own_cluster(config, on_progress, COMMAND_MS + round(1e3 * start_s)) as client,
         lock_cluster(client),  # a drill of the dashboard or of another terminal was not agreed to
     ):

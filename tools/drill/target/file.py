@@ -87,6 +87,9 @@ class Member(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tr
     version: str = ""
     """Prints the release that `start` would run, such as `etcd --version`. With it, a skipped or
     an older release is refused before the member stops. `unit` and `static_pod` provide it."""
+    settings: str = ""
+    """Prints the variables and flags that `start` would give etcd, such as `cat /etc/etcd/flags`.
+    Each start is checked with them. The presets provide it. Default: those of the last process."""
     logs: str = ""
     """Prints the last 600 lines of the member's log. They explain a failed `start` or `replace`,
     and show `repair` a damaged store."""

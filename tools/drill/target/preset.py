@@ -21,6 +21,7 @@ from shlex import quote
 from typing import Any, Final, NamedTuple
 
 from conclave.cluster.diagnosis.steps.etcd_crash import CRASH_LINES
+from conclave.cluster.engine.external.machine import ENVIRONMENT_FILES, UNREADABLE, Form
 from conclave.cluster.services.container import ENGINES, REFERENCE, Container, commands_of
 
 OF_PROCESS: Final[tuple[str, ...]] = ("kill", "stop", "start", "pause", "resume")
@@ -33,7 +34,22 @@ UNDO: Final[Mapping[str, str]] = {
     "cut": "restore",
 }
 """Fault → the command that ends it."""
-CONTAINER_SETTINGS: Final = "{{.Args}} {{.Config.Env}} {{range .Mounts}}{{.Source}} {{end}}"
+UNIT_PROPERTIES: Final = (
+    "LoadState,ExecStart,Environment,WorkingDirectory,User,Group,SupplementaryGroups,DynamicUser,"
+    "ExecStartPre,StateDirectory,AmbientCapabilities,RootDirectory,RootImage,BindPaths,"
+    "BindReadOnlyPaths"
+)
+UNIT_SETTINGS: Final = """\
+systemctl show --property={properties} {name}
+files=$(systemctl show --property=EnvironmentFiles {name})
+echo "$files" | while IFS='= ' read -r _ file _ optional; do
+  [ "$optional" != 'no)' ] || [ -e "$file" ] || [ ! -x "${{file%/*}}/" ] ||
+    echo "MissingEnvironmentFile=$file"; done
+echo '{files_line}'
+echo "$files" | while IFS='= ' read -r _ file _; do
+  if [ -r "$file" ]; then cat "$file"; echo
+  elif [ -e "$file" ] || {{ [ -e "${{file%/*}}" ] && [ ! -x "${{file%/*}}" ]; }}; then
+    echo '{unreadable_line}'; fi; done"""
 LASTING_VOLUMES: Final = frozenset({"persistentVolumeClaim", "hostPath", "nfs"})
 """Kinds of volumes that outlive their pod."""
 
@@ -55,6 +71,7 @@ class Preset(NamedTuple):
     """Prints the end of the member's log."""
     settings: str = ""
     """Prints its flags, variables and mounts, as far as they can be found."""
+    form: Form | None = None
     version: str = ""
     """Prints the release that `start` would run, if it can be found."""
 
@@ -86,9 +103,13 @@ def unit_preset(unit: str) -> Preset:
         version=f"path=$(systemctl show --property=ExecStart {name} | grep -o 'path=[^ ]*/etcd ')\n"
         '[ -z "$path" ] || env -i ${path#path=} --version',
         logs=f"journalctl --unit={name} --lines={CRASH_LINES} --output=cat --no-pager",
-        settings=f"systemctl show --property=ExecStart,Environment,User {name}\n"
-        f"systemctl show --property=EnvironmentFiles {name} | while IFS='= ' read -r _ file _; do\n"
-        """grep -v '^ *[#;]' "$file"; done""",
+        settings=UNIT_SETTINGS.format(
+            properties=UNIT_PROPERTIES,
+            name=name,
+            files_line=ENVIRONMENT_FILES,
+            unreadable_line=UNREADABLE,
+        ),
+        form="unit",
     )
 
 
@@ -111,7 +132,8 @@ def container_preset(reference: str) -> Preset:
         f"{engine} container inspect --format 'rm={{{{.HostConfig.AutoRemove}}}}' {name}",
         lambda answer: "" if "rm=false" in answer else found.reason,
         logs=f"{engine} container logs --tail {CRASH_LINES} {name}",
-        settings=f"{engine} container inspect --format {quote(CONTAINER_SETTINGS)} {name}",
+        settings=f"{engine} container inspect {name}",
+        form="container",
     )
 
 
@@ -142,8 +164,9 @@ def static_pod_preset(manifest: str) -> Preset:
         commands,
         rights=f"test -w {quote(str(path.parent))} || {{ echo cannot move {active}; false; }}",
         logs=f'tail -n {CRASH_LINES} "{newest}"',
-        settings=settings,
-        version=f"{settings} | grep -o 'image: .*' | grep -o ':v*3[.][0-9.]*'",
+        settings=f"cat {active} || cat {stopped}",
+        form="static-pod",
+        version=f"{settings} | grep -o 'image: .*' | grep -o ':v*3[.][0-9.]*'; true",
     )
 
 
@@ -165,7 +188,7 @@ def pod_preset(pod: str, kubeconfig: str, context: str, namespace: str) -> Prese
         "start": ":",
     }
     rights = f"{kubectl} delete pod {name} --dry-run=server"
-    return Preset(commands, f"{get} json", pod_obstacle, "stop", rights)
+    return Preset(commands, f"{get} json", pod_obstacle, "stop", rights, settings=f"{get} json")
 
 
 def pod_obstacle(answer: str) -> str:

@@ -16,6 +16,7 @@ from itertools import combinations
 from typing import NamedTuple
 
 from conclave.cluster.engine.stores.etcd_log import Log
+from conclave.cluster.model.quorum import quorum_of
 from conclave.node.flags.errors import Refused
 from conclave.node.machine.versions import compact_revision, decoding, main_at
 from conclave.node.proto import kv
@@ -63,7 +64,7 @@ def choose(sources: Sequence[Source], voters: Set[int]) -> Choice:
         Refused: no member can be trusted.
         ConfigError, ValueError: the data is damaged.
     """
-    quorum = len(voters) // 2 + 1
+    quorum = quorum_of(len(voters))
     agreeing: dict[Source, set[Source]] = {each: {each} for each in sources}
     opposed: dict[Source, set[Source]] = {each: set() for each in sources}
     for one, other in combinations(sources, 2):

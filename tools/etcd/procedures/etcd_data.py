@@ -23,6 +23,7 @@ from fastcrc.crc32 import iscsi as crc32c
 from conclave.cluster.engine.stores import etcd_log
 from conclave.cluster.engine.stores.etcd import DATABASE, applied_index, members_of
 from conclave.cluster.kubernetes.protobuf import Fields
+from conclave.cluster.model.quorum import quorum_of
 from conclave.node.storage.snapshot_file import SnapshotFile
 from conclave.tools.etcd.identity import ClusterIdentity, InitialMember
 
@@ -145,7 +146,7 @@ class Membership:
         """The other members that a conversion needs. Learners acknowledge no write. Voters without
         a name have not started, unless these records are old: so only a minority is left out."""
         missing = self.voters - given
-        is_majority = 2 * len(missing) > len(self.voters)
+        is_majority = len(missing) >= quorum_of(len(self.voters))
         return {each for each in missing if is_majority or self.members[each].name}
 
     def apply(self, changes: Iterable[bytes]) -> None:

@@ -1,5 +1,6 @@
 """The choice of the next steps, and their hints."""
 
+from dataclasses import replace
 from itertools import product
 from typing import get_args
 
@@ -8,13 +9,13 @@ import pytest
 from conclave.cluster.diagnosis.steps.choice import next_steps
 from conclave.cluster.diagnosis.steps.hints import Hints
 from conclave.cluster.diagnosis.steps.situation import (
-    Condition,
-    Member,
     Situation,
     SlowLeader,
     Space,
 )
 from conclave.cluster.management.methods import refused_in
+from conclave.cluster.members.inspection import Inspection, Store
+from conclave.cluster.members.member import Condition, Member
 from conclave.cluster.model.capabilities import MAINTAINED, OBSERVED
 
 MIB = 1 << 20
@@ -28,6 +29,11 @@ def situation(conditions="healthy healthy healthy", **facts):
     ]
     serves = 2 * sum(each.serves for each in members) > len(members)
     return Situation(members=members, **{"serves": serves, **facts})
+
+
+def etcd(release, conditions):
+    now = situation(conditions, runs_etcd=True)
+    return replace(now, members=[replace(each, release=release) for each in now.members])
 
 
 def space(contents, **facts):
@@ -74,6 +80,24 @@ def steps_of(now):
 )
 def test_steps_follow_from_the_situation(conditions, facts, steps):
     assert steps_of(situation(conditions, **facts)) == steps
+
+
+@pytest.mark.parametrize(
+    ("release", "step"),
+    [("3.5.29", "(replace n1)"), ("3.5.30", "replace n1"), ("3.7.0", "replace n1")],
+)
+def test_lost_member_waits_for_another_only_if_its_release_needs_that(release, step):
+    assert steps_of(etcd(release, "lost down healthy healthy healthy")) == f"start n2, {step}"
+
+
+def test_step_that_the_gate_refuses_has_its_reason_and_its_hint():
+    found = Inspection(store=Store(directory="/etcd", missing_mount="/etcd"))
+    members = [Member(name="a", condition="down", inspection=found), *situation().members[1:]]
+
+    (step,) = next_steps(now := Situation(members=members, cluster="prod"))
+
+    assert step.obstacle == "the disk of a is not mounted at /etcd"
+    assert Hints(now, "prod").of(step).startswith("mount it, then conclave start a -c prod;")
 
 
 @pytest.mark.parametrize(

@@ -1,16 +1,24 @@
-"""The machine of a connected cluster's member, as its target file describes it. Pure."""
+"""The machine of an external etcd's member, as its target file describes it. Pure."""
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Final, Literal, TypeAlias
 
 import msgspec
 
 from conclave.cluster.process.attendant import Outside
 from conclave.cluster.process.shell import COMMAND_S, LOCAL, with_sudo
 
+ASIDE: Final = "set-aside"
+"""The directory for old stores, in a member's data directory."""
 BY_OWNER: Final = ("true", ":")
 """The `start` commands of a member that its owner starts again by itself."""
+Form: TypeAlias = Literal["unit", "container", "static-pod", "command"]
+"""What a `settings` command prints: a unit's properties, a container's or a pod's description, or
+variables and flags."""
+ENVIRONMENT_FILES: Final = "conclave: environment files"
+UNREADABLE: Final = "conclave: unreadable"
+"""Lines in the settings of a unit: before its files, and instead of one of them."""
 
 
 class Machine(msgspec.Struct, frozen=True, kw_only=True):
@@ -22,6 +30,8 @@ class Machine(msgspec.Struct, frozen=True, kw_only=True):
     sudo: bool = False
     commands: dict[str, str] = {}
     """`check`, and perhaps `stop`, `start`, `logs`, `version` and `settings`; all without sudo."""
+    form: Form | None = None
+    """That of `settings`; None = they are only searched."""
     shown: dict[str, str] = {}
     """The same with the names of variables instead of their values."""
     start_timeout_s: float = COMMAND_S

@@ -12,27 +12,25 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
-from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Final
 
+from conclave.cluster.drivers.machines.driver import MachineDriver
+from conclave.cluster.drivers.machines.room import check_space, store_of
 from conclave.cluster.engine.external.engine import ConnectedEngine
-from conclave.cluster.engine.external.tracker import REFRESH_MS, Tracker
+from conclave.cluster.engine.external.tracker import REFRESH_MS
 from conclave.cluster.engine.external.view import database_of
-from conclave.cluster.engine.machines.probe import Probe
 from conclave.cluster.engine.stores.etcd_log import write_seed
 from conclave.cluster.host.deadline import Deadline
-from conclave.cluster.management.machines.checks import check_machine, check_space
-from conclave.cluster.management.machines.starts import Starts
+from conclave.cluster.management.members.gate import Gate
 from conclave.cluster.management.members.steps import STARTS_MAX, Steps
-from conclave.cluster.management.members.transfers import Transfers
-from conclave.cluster.model.errors import ClusterError, Degraded, StartFailed
+from conclave.cluster.members.inspection import Inspection
+from conclave.cluster.model.errors import ClusterError, StartFailed
 from conclave.cluster.operations.members.next_step import Actual, Progress
 from conclave.cluster.operations.stores.aside import place_name
 from conclave.cluster.supervisor.supervisor import Supervisor
-from conclave.wording import command_for
 
 REMOVED: Final = -1
 """Stands for the ID of a removed member whose process may still run."""
@@ -42,18 +40,12 @@ class MachineSteps(Steps):
     """The steps of one cluster."""
 
     def __init__(
-        self,
-        supervisor: Supervisor,
-        engine: ConnectedEngine,
-        tracker: Tracker,
-        starts: Starts,
-        transfers: Transfers,
+        self, supervisor: Supervisor, engine: ConnectedEngine, gate: Gate, driver: MachineDriver
     ) -> None:
         self._supervisor = supervisor
         self._engine = engine
-        self._tracker = tracker
-        self._starts = starts
-        self._transfers = transfers
+        self._gate = gate
+        self._driver = driver
         self._stopped: set[str] = set()
         """The names that have no member, and whose process this supervisor has stopped."""
         self._failures: Counter[int] = Counter()
@@ -64,33 +56,9 @@ class MachineSteps(Steps):
         return self._engine.peer_url(name)
 
     async def check(self, name: str) -> None:
-        found = await check_machine(self._engine, name)
+        found = await self._gate.check_start(name, with_new_store=True)
         others = [each for each, _ in self._engine.view.seen.values() if each.responds]
         check_space(name, found, max((database_of(each)[1] for each in others), default=0))
-        await self._starts.check_return([name])
-
-    async def check_quorum(self, name: str) -> None:
-        """The others must commit the removal, and then serve alone. A member that merely runs may
-        be cut off, so only those count that have just had contact with the leader."""
-        self._engine.control(name)
-        self._supervisor.check_stores_free()
-        await self._tracker.refresh()
-        rows = self._engine.view.seen.values()
-        voters = {each.name: verdict for each, verdict in rows if not each.learner}
-        away = [each for each, verdict in voters.items() if verdict.reason and each != name]
-        healthy, needed = len(voters.keys() - {name, *away}), len(voters) // 2 + 1
-        if healthy < needed:
-            cluster = self._supervisor.config.name
-            start, recover = (
-                command_for(cluster, e) for e in (f"start {' '.join(away)}", "recover")
-            )
-            raise Degraded(
-                f"quorum would be at risk: without {name}, {healthy} of {len(voters)} voters are "
-                f"healthy, and a quorum is {needed}",
-                hint=f"{start}; if that data is lost too: {recover}"
-                if away
-                else f"a cluster of one or two voters needs {recover}, or a restore",
-            )
 
     def prepare(self, name: str) -> None:
         """The new member has the addresses of the old one."""
@@ -116,33 +84,27 @@ class MachineSteps(Steps):
             return "has-data"
         if self._failures[member.id] >= STARTS_MAX:
             return "down"
-        found = await self._engine.control(name).reach()
-        return "catching-up" if found.is_running and found.member_id == member.id else "startable"
-
-    async def release(self, name: str) -> None:
-        """A removed leader would cost the clients an election timeout."""
-        if node := self._supervisor.nodes.get(name):
-            with suppress(ClusterError):
-                await self._transfers.hand_over(node)
+        found = await self._driver.look(name)
+        has_store = store_of(found).member_id == member.id
+        return "catching-up" if found.is_running and has_store else "startable"
 
     async def retire(self, name: str) -> None:
-        self._supervisor.events.append("node.stopping", name)
-        await self._engine.control(name).stop()
+        await self._gate.stop(name, 0)
         self._stopped.add(name)
 
     def admit(self, name: str, member_id: int) -> None:
         """The polls find the new member, and name it by its peer URL."""
 
     async def start(self, name: str, deadline: Deadline) -> None:
-        control, member_id = self._engine.control(name), self._engine.view.member(name).id
-        if (found := await control.reach()).member_id != member_id:
-            if found.is_running:  # its machine has restarted since `retire`
-                await control.stop()
+        member_id = self._engine.view.member(name).id
+        if store_of(await self._driver.look(name)).member_id != member_id:
+            if (await self._gate.check_start(name, with_new_store=True)).is_running:
+                await self._gate.stop(name, 0)  # its machine has restarted since `retire`
             with TemporaryDirectory() as directory:
                 store = Path(directory, "member")
                 await asyncio.to_thread(write_seed, store, self._engine.cluster_id, member_id)
-                await control.send(store)
-            await control.swap(place_name("replace"))
+                await self._driver.send_store(name, store)
+            await self._driver.control(name).swap(place_name("replace"))
         await self._counting(name, deadline, launches=True)
 
     async def catch_up(self, name: str, deadline: Deadline) -> None:
@@ -150,21 +112,21 @@ class MachineSteps(Steps):
 
     async def _counting(self, name: str, deadline: Deadline, *, launches: bool) -> None:
         """Wait for the learner, and count its failures."""
-        control, member_id = self._engine.control(name), self._engine.view.member(name).id
+        member_id = self._engine.view.member(name).id
 
-        async def check_store(found: Probe) -> None:
-            if not found.has_database:  # the process may be a cluster of its own
-                await control.stop()
+        async def check_store(found: Inspection) -> None:
+            if not (store := store_of(found)).has_database:  # it may be a cluster of its own
+                await self._gate.stop(name, 0)
                 self._failures[member_id] = STARTS_MAX
                 raise StartFailed(
-                    f"it does not use {control.machine.data_dir}, so it was stopped",
+                    f"it does not use {store.directory}, so it was stopped",
                     hint=self._engine.check_hint,
                 )
 
         try:
             if launches:
-                await self._starts.launch(name)
-            await self._starts.await_service(name, deadline, on_survival=check_store)
+                await self._gate.start(name)
+            await self._driver.await_service(name, lambda: False, deadline, check_store)
         except StartFailed as error:
             self._failures[member_id] += 1
             self._last_failure[name] = error.message

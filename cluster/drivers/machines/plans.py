@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
+from conclave.cluster.drivers.machines import scripts
+from conclave.cluster.drivers.machines.driver import MachineDriver
 from conclave.cluster.engine.external.engine import ConnectedEngine
-from conclave.cluster.engine.external.tracker import Tracker
-from conclave.cluster.engine.machines import scripts
 from conclave.cluster.management.commands import Commands
-from conclave.cluster.management.machines.starts import Starts
 from conclave.cluster.management.members.commands import MemberCommands
 from conclave.cluster.management.params import Plan
 from conclave.cluster.model.machine_plan import MachinePlan, PlannedStep
@@ -19,30 +18,31 @@ class Plans:
         self,
         commands: Commands,
         engine: ConnectedEngine,
-        tracker: Tracker,
-        starts: Starts,
+        driver: MachineDriver,
         members: MemberCommands,
     ) -> None:
         self._commands = commands
         self._engine = engine
-        self._tracker = tracker
-        self._starts = starts
+        self._driver = driver
         self._members = members
         commands.register(plan=self._plan)
 
     async def _plan(self, params: Plan) -> MachinePlan:
-        await self._tracker.refresh()
+        await self._driver.refresh()
         steps: list[PlannedStep] = []
         if params.command == "start":
             names = [node.name for node in self._commands.select_nodes(params.nodes)]
-            for name in names:
-                if await self._starts.check(name):
-                    steps.append(self._running(name, "start"))
+            self._commands.supervisor.check_stores_free()
+            for name in filter(self._commands.gate.why_down, names):
+                await self._commands.gate.check_start(name)
+                steps.append(self._running(name, "start"))
         elif params.command == "replace":
             names = await self._members.check_replace(params.nodes)
             steps = [step for name in names for step in self._replacing(name)]
         else:
             names = list(self._engine.view.seen)
+            for name in names:
+                self._engine.check_repairable(name)
             steps = self._restoring(names, params.command)
         return {"command": params.command, "nodes": names, "steps": steps}
 
@@ -70,14 +70,14 @@ class Plans:
         ]
 
     def _swapping(self, name: str, operation: str, store: str) -> list[str]:
-        directory = self._engine.control(name).machine.data_dir
+        directory = self._driver.control(name).machine.data_dir
         return scripts.described(directory, f"{operation}-TIME", store)
 
     def _running(self, name: str, action: str) -> PlannedStep:
-        return self._on(name, self._engine.control(name).machine.shown[action])
+        return self._on(name, self._driver.control(name).machine.shown[action])
 
     def _on(self, name: str, *commands: str) -> PlannedStep:
-        machine = self._engine.control(name).machine
+        machine = self._driver.control(name).machine
         return {"node": name, "via": machine.via, "sudo": machine.sudo, "commands": [*commands]}
 
 

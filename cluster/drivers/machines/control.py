@@ -1,4 +1,4 @@
-"""Runs the commands for one member of a connected cluster on its machine.
+"""Runs the commands for one member of an external etcd on its machine.
 
 Unlike an attendant, it undoes nothing when the supervisor ends: a member that was stopped for an
 operation must stay down until it has its new store.
@@ -18,19 +18,17 @@ from tempfile import TemporaryFile
 from typing import IO, Any, Final
 
 from conclave.cluster.diagnosis.steps.etcd_crash import CRASH_LINES, store_fault
-from conclave.cluster.engine.machines import scripts
-from conclave.cluster.engine.machines.archive import pack, unpack
-from conclave.cluster.engine.machines.machine import Machine
-from conclave.cluster.engine.machines.probe import Probe, parse
+from conclave.cluster.drivers.machines import scripts
+from conclave.cluster.drivers.machines.archive import pack, unpack
+from conclave.cluster.engine.external.machine import Machine
 from conclave.cluster.host.log_file import last_lines, plain_lines, size_of
 from conclave.cluster.host.ownership import make_folder
 from conclave.cluster.model.errors import ClusterError, StartFailed
-from conclave.cluster.process.attendant import STOP_S
+from conclave.cluster.process.attendant import NO_ANSWER, STOP_S
 from conclave.cluster.process.password import erase, masked
 from conclave.cluster.process.shell import COMMAND_S, CommandFailed, Shell
 from conclave.progress import report
 
-RELEASE: Final = re.compile(r"(?<![\d.])3\.\d+\.\d+(?![\d.])")
 OUTPUT_BYTES_MAX: Final = 1 << 20
 EXIT_S: Final = 60.0
 """Time for a member to exit after its `stop` command has returned."""
@@ -51,31 +49,24 @@ class Control:
         self.machine = machine
         self._log = log
         self._password = password
-        self._hint = hint
+        self.hint = hint
         self._shell = Shell(machine.shell, password=password)
 
-    async def probe(self) -> Probe:
-        """Look at the process and the data directory, with one login."""
-        commands, directory = self.machine.commands, self.machine.data_dir
-        text = scripts.probe(directory, commands["check"], commands.get("settings", ""))
+    async def ask(self, text: str) -> str:
+        """The output of a text that changes nothing."""
         try:
-            return parse(await self._run(text), directory)
+            return await self._run(text)
         except CommandFailed as failure:
-            return Probe(error=f"no response via {self.machine.via}: {self._reason(failure)}")
+            raise self._silence(failure) from None
 
-    async def reach(self) -> Probe:
-        """As `probe`, but raise if the machine is not reachable."""
-        if not (found := await self.probe()).is_reachable:
-            raise ClusterError(f"cannot act on {self.name}: {found.error}", hint=self._hint)
-        return found
-
-    async def release(self) -> str:
-        """The release of etcd that `start` would run; "" = unknown."""
-        output = ""
-        if text := self.machine.commands.get("version"):
-            with suppress(CommandFailed):
-                output = await self._run(text)
-        return found[0] if (found := RELEASE.search(output)) else ""
+    async def is_running(self) -> bool:
+        try:
+            await self._run(self.machine.commands["check"])
+        except CommandFailed as failure:
+            if failure.code in (None, NO_ANSWER):
+                raise self._silence(failure) from None
+            return False
+        return True
 
     async def stop(self) -> None:
         """Run `stop` even if there is no process, because its owner may be about to start one."""
@@ -86,10 +77,10 @@ class Control:
         except CommandFailed as failure:
             problem = f"its 'stop' command has failed: {self._reason(failure)}"
         end_s = time.monotonic() + EXIT_S
-        while (await self.reach()).is_running:
+        while await self.is_running():
             if problem or time.monotonic() > end_s:
                 problem = problem or f"it still runs {EXIT_S:g} s after its 'stop' command"
-                raise ClusterError(f"cannot stop {self.name}: {problem}", hint=self._hint)
+                raise ClusterError(f"cannot stop {self.name}: {problem}", hint=self.hint)
             report(f"stopping {self.name}", 0)
             await asyncio.sleep(POLL_S)
 
@@ -103,9 +94,7 @@ class Control:
         except CommandFailed as failure:
             lines = last_lines(self._log, LOG_LINES, after=before) or [failure.reason]
             reason = masked("\n".join(lines), self._password)
-            raise StartFailed(
-                f"its 'start' command has failed: {reason}", hint=self._hint
-            ) from None
+            raise StartFailed(f"its 'start' command has failed: {reason}", hint=self.hint) from None
         finally:
             erase(self._log, self._password)
 
@@ -117,26 +106,26 @@ class Control:
                 lines = _around_failure(plain_lines(await self._run(text)))
         return [masked(each, self._password)[:LINE_LENGTH_MAX] for each in lines]
 
-    async def store_fault(self) -> str:
-        """What the member's log says against its store; "" = nothing, or there is no log."""
+    async def store_fault(self) -> str | None:
+        """What the member's log says against its store."""
         if text := self.machine.commands.get("logs"):
             with suppress(CommandFailed):
-                return masked(store_fault(plain_lines(await self._run(text))), self._password)
-        return ""
+                fault = store_fault(plain_lines(await self._run(text)))
+                return masked(fault, self._password) or None
+        return None
 
-    async def send(self, store: Path) -> None:
-        """Copy a local directory `member` beside the machine's own."""
-        found = await self.reach()
+    async def send(self, store: Path, owner: str) -> None:
+        """Copy a local directory `member` beside the machine's own. `owner` is UID:GID."""
         with TemporaryFile(dir=store.parent) as archive:
             packing = asyncio.to_thread(pack, store, archive)
             await self._reporting(packing, f"packing the store of {self.name}")
-            text = scripts.receive(self.machine.data_dir, found.user)
+            text = scripts.receive(self.machine.data_dir, owner)
             await self._transfer(f"send its store to {self.name}", text, archive, stdin=archive)
 
     async def swap(self, aside: str) -> None:
         """Set the store aside under a name, and put the one of `send` into its place."""
-        if (await self.reach()).is_running:
-            raise ClusterError(f"{self.name} was started again by its owner", hint=self._hint)
+        if await self.is_running():
+            raise ClusterError(f"{self.name} was started again by its owner", hint=self.hint)
         try:
             await self._run(scripts.swap(self.machine.data_dir, aside))
         except CommandFailed as failure:
@@ -196,8 +185,11 @@ class Control:
         """Without the command, which may contain a secret."""
         return masked(failure.reason, self._password)
 
+    def _silence(self, failure: CommandFailed) -> ClusterError:
+        return self._failure(f"act on {self.name}: no response via {self.machine.via}", failure)
+
     def _failure(self, what: str, failure: CommandFailed) -> ClusterError:
-        return ClusterError(f"cannot {what}: {self._reason(failure)}", hint=self._hint)
+        return ClusterError(f"cannot {what}: {self._reason(failure)}", hint=self.hint)
 
 
 def _around_failure(lines: list[str]) -> list[str]:

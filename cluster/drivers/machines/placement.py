@@ -5,6 +5,9 @@
 
 The ID in a machine's WAL shows whether it has its new store. So a new supervisor finds out what is
 left, and does not stop a member that already runs with it.
+
+After the commit, a machine that fails is *left out*, as long as the others are a majority. Its old
+store has other IDs, and no quorum. Without a majority, the operation is rolled back if it can be.
 """
 
 from __future__ import annotations
@@ -17,17 +20,19 @@ from pathlib import Path, PurePath
 from typing import TypeVar
 
 from conclave.cluster.directories.space import check_room
+from conclave.cluster.drivers.machines.driver import MachineDriver
+from conclave.cluster.drivers.machines.room import check_space, store_of
 from conclave.cluster.engine.external.engine import ConnectedEngine
 from conclave.cluster.engine.external.tracker import Tracker
 from conclave.cluster.engine.external.view import database_of
-from conclave.cluster.engine.machines.probe import Probe
 from conclave.cluster.engine.stores.etcd import DATABASE
 from conclave.cluster.host.log_file import size_of
 from conclave.cluster.management.data.placement import Placement
-from conclave.cluster.management.machines.checks import check_machine, check_space
-from conclave.cluster.management.machines.starts import Starts
+from conclave.cluster.management.members.gate import Gate
 from conclave.cluster.management.registry import NodeRegistry
+from conclave.cluster.members.inspection import Inspection
 from conclave.cluster.model.errors import ClusterError, Unsafe
+from conclave.cluster.model.quorum import quorum_of
 from conclave.cluster.model.recovery import Replaced
 from conclave.cluster.operations.stores import intent
 from conclave.cluster.operations.stores.intent import Intent
@@ -49,14 +54,16 @@ class MachinePlacement(Placement):
         supervisor: Supervisor,
         engine: ConnectedEngine,
         tracker: Tracker,
-        starts: Starts,
+        gate: Gate,
+        driver: MachineDriver,
         registry: NodeRegistry,
         paths: ClusterPaths,
     ) -> None:
         self._supervisor = supervisor
         self._engine = engine
         self._tracker = tracker
-        self._starts = starts
+        self._gate = gate
+        self._driver = driver
         self._registry = registry
         self._paths = paths
         self._copying = asyncio.Lock()
@@ -64,7 +71,8 @@ class MachinePlacement(Placement):
         self._is_held = self._is_moved = self._has_waited = False
         self._were_running: list[str] = []
         self._failures: dict[str, ClusterError] = {}
-        """Of the last start, by name."""
+        """The members that are left out, or whose last start has failed."""
+        self.can_roll_back = False
         self._delete_copies(each.name for each in engine.view.monitor.cluster.members)
 
     @property
@@ -79,17 +87,16 @@ class MachinePlacement(Placement):
         async with self._copying:
             names, view = self._names, self._engine.view
             for name in names:
-                self._engine.control(name)
+                self._engine.check_repairable(name)
             if not self._is_held:
                 await self._tracker.refresh()
-                await self._starts.check_return(names)
             found = await _on_each(names, self._look)
             serves = not self._is_held and self._supervisor.health.ready()
             wanted = [name for name in names if not (serves and view.member(name).responds)]
             for name in wanted if is_recovery else ():
                 self._check_not_in_memory(name, found[name])
-            wanted = [name for name in wanted if found[name].store_bytes]
-            needed = sum(found[name].store_bytes for name in wanted)
+            wanted = [name for name in wanted if store_of(found[name]).size_bytes]
+            needed = sum(store_of(found[name]).size_bytes for name in wanted)
             check_room("the copies of the members' stores", self._paths.data, needed)
             try:
                 await _on_each(wanted, self._fetch)
@@ -102,14 +109,11 @@ class MachinePlacement(Placement):
             finally:
                 await asyncio.to_thread(self._delete_copies, names)
 
-    async def _look(self, name: str) -> Probe:
-        """The polls notice a stop only later, so they cannot confirm the commands after one."""
-        if self._is_held:
-            return await self._engine.control(name).reach()
-        return await check_machine(self._engine, name)
+    async def _look(self, name: str) -> Inspection:
+        return await self._gate.check_start(name, with_new_store=True)
 
-    def _check_not_in_memory(self, name: str, found: Probe) -> None:
-        if found.is_running and found.holds_deleted:
+    def _check_not_in_memory(self, name: str, found: Inspection) -> None:
+        if found.is_running and store_of(found).is_held_open:
             save = command_for(self._supervisor.config.name, "snapshot save FILE")
             raise Unsafe(
                 f"the files of {name} were deleted while it ran, so a stop would lose its data",
@@ -117,7 +121,7 @@ class MachinePlacement(Placement):
             )
 
     async def _fetch(self, name: str) -> None:
-        await self._engine.control(name).fetch(self._paths.database(name))
+        await self._driver.control(name).fetch(self._paths.database(name))
 
     def _delete_copies(self, names: Iterable[str]) -> None:
         """They have all keys of the cluster."""
@@ -129,35 +133,40 @@ class MachinePlacement(Placement):
             check_space(name, found, database_bytes)
 
     async def deliver(self, folder: Path) -> None:
-        names, control = self._names, self._engine.control
+        names = self._names
         await self.check_room(size_of(folder / names[0] / "db" / DATABASE))
         try:
-            await _on_each(names, lambda name: control(name).send(folder / name / "db" / "member"))
+            await _on_each(names, lambda e: self._driver.send_store(e, folder / e / "db/member"))
         except ClusterError:
-            await _on_each(names, lambda name: control(name).discard())
+            await self._discard()
             raise
+        self.can_roll_back = True
+
+    async def _discard(self) -> None:
+        await _on_each(self._names, lambda name: self._driver.control(name).discard())
 
     async def stop(self) -> None:
         wanted = intent.pending(self._paths)
-        new_ids = dict(wanted.new.members) if wanted else {}
-        self._were_running, self._has_waited = [], False
+        self._were_running, self._has_waited, self._failures = [], False, {}
 
         async def stop(name: str) -> None:
-            control = self._engine.control(name)
-            if (found := await control.reach()).member_id == new_ids.get(name):
+            found = await self._driver.look(name)
+            if wanted and store_of(found).member_id == wanted.new.member_id(name):
                 return
-            if found.is_running:
-                self._supervisor.events.append("node.stopping", name)
-                self._were_running += [name] if found.has_store else []
-            await control.stop()
+            self._were_running += [name] if found.is_running else []
+            await self._gate.stop(name, 0)
 
-        await _on_each(self._names, stop)
+        if wanted is None:  # a recovery needs the final log of every member
+            await _on_each(self._names, stop)
+        else:
+            await self._on_majority(stop)
         self._is_held, self._is_moved = True, False
 
     async def resume(self) -> None:
-        self._is_held = False
+        self._is_held = self.can_roll_back = False
         with suppress(ClusterError):  # the caller has the first error
-            await _on_each(self._were_running, self._starts.launch)
+            await _on_each(self._were_running, self._gate.start)
+        await self._discard()
 
     # After it.
 
@@ -173,15 +182,25 @@ class MachinePlacement(Placement):
         assert wanted.result is not None  # a connected cluster has no saved states
         aside = PurePath(wanted.result["set_aside"]).name
 
-        async def move(name: str) -> None:
-            control, member_id = self._engine.control(name), wanted.new.member_id(name)
-            if (found := await control.reach()).member_id != member_id:
-                if found.new_member_id != member_id:
-                    await control.send(intent.committed(self._paths) / name / "db" / "member")
-                await control.swap(aside)
+        due: set[str] = set()
+
+        async def prepare(name: str) -> None:
+            store, member_id = store_of(await self._driver.look(name)), wanted.new.member_id(name)
+            if store.member_id != member_id:
+                if store.new_member_id != member_id:
+                    await self._look(name)  # the store may be missing with its disk
+                    new = intent.committed(self._paths) / name / "db/member"
+                    await self._driver.send_store(name, new)
+                due.add(name)
+
+        async def swap(name: str) -> None:
+            if name in due:
+                await self._driver.control(name).swap(aside)
 
         self._is_held = False  # after a failure, an owner may start a member again
-        await _on_each(wanted.new.names, move)
+        await self._on_majority(prepare)
+        self.can_roll_back = False
+        await self._on_majority(swap)
         self._is_held = self._is_moved = True
 
     async def adopt(self, wanted: Intent) -> None:
@@ -192,19 +211,32 @@ class MachinePlacement(Placement):
         self._is_held = self._is_moved = self._has_waited = False
 
     async def start(self) -> None:
-        self._failures = {}
-        await self._unless_failed(self._starts.launch)
+        await self._unless_failed(self._gate.start)
 
     async def wait(self, is_over: Callable[[], bool]) -> list[str]:
-        def lacks_quorum() -> bool:
-            return 2 * len(self._failures) >= len(self._names)
-
-        starts = self._starts
-        await self._unless_failed(lambda e: starts.await_service(e, lacks_quorum=lacks_quorum))
+        await self._unless_failed(lambda e: self._gate.await_service(e, self._lacks_majority))
         self._supervisor.check_not_stopping()
         await self._tracker.refresh()
         self._has_waited = True
-        return [f"{name}: {error.message}" for name, error in self._failures.items()]
+        repair = command_for(self._supervisor.config.name, "repair")
+        return [
+            f"{name} does not serve: {error.message}; once that is fixed: {repair}"
+            for name, error in self._failures.items()
+        ]
+
+    def _lacks_majority(self) -> bool:
+        """Whether the members that have failed could be a quorum, or leave none."""
+        voters = {each.name for each, _ in self._engine.view.seen.values() if not each.learner}
+        groups = voters, set(self._names)
+        return any(len(each - self._failures.keys()) < quorum_of(len(each)) for each in groups)
+
+    async def _on_majority(self, act: Callable[[str], Awaitable[None]]) -> None:
+        """Leave out the machines on which an action fails, unless too few remain."""
+        await self._unless_failed(act)
+        if self._lacks_majority():
+            first, *_ = self._failures.values()
+            text = "; ".join(each.message for each in self._failures.values())
+            raise ClusterError(text, hint=first.hint)
 
     async def _unless_failed(self, act: Callable[[str], Awaitable[None]]) -> None:
         async def note_failure(name: str) -> None:

@@ -2,14 +2,16 @@
 
 import asyncio
 import io
+import os
 import tarfile
 
 import pytest
 
-from conclave.cluster.engine.machines.archive import unpack
-from conclave.cluster.engine.machines.control import Control
-from conclave.cluster.engine.machines.machine import Machine
-from conclave.cluster.engine.machines.probe import Probe
+from conclave.cluster.drivers.last_seen import LastSeen
+from conclave.cluster.drivers.machines.archive import unpack
+from conclave.cluster.drivers.machines.control import Control
+from conclave.cluster.drivers.machines.inspector import Inspector
+from conclave.cluster.engine.external.machine import Machine
 from conclave.cluster.engine.stores.etcd_log import ids_in, read_ids, write_seed
 from conclave.cluster.model.errors import ClusterError
 
@@ -26,32 +28,29 @@ def control(data, check="false", **commands):
     return Control("a", machine, data.parent / "log", "secret", "the hint")
 
 
+def inspect(data, check="false"):
+    inspector = Inspector(control(data, check), LastSeen(data.parent / "seen.json"))
+    return asyncio.run(inspector.inspect(None, serves=False, with_release=False))
+
+
 def install(data, member):
     write_seed(seed := data.parent / f"seed-{member}", CLUSTER, member)
-    asyncio.run(control(data).send(seed))
-    assert asyncio.run(control(data).probe()).new_member_id == member
+    asyncio.run(control(data).send(seed, f"{os.getuid()}:{os.getgid()}"))
+    assert inspect(data).store.new_member_id == member
     asyncio.run(control(data).swap("old"))
 
 
 def test_each_old_store_is_kept_and_the_new_one_is_found(data, tmp_path):
-    assert not asyncio.run(control(data).probe()).has_store
+    assert not inspect(data).store.has_log
 
     for member in (1, 2, MEMBER):
         install(data, member)
 
-    found = asyncio.run(control(data, "echo 77").probe())
-    assert (found.cluster_id, found.member_id, found.pid) == (CLUSTER, MEMBER, 77)
-    assert (found.is_reachable, found.is_running, found.has_store) == (True, True, True)
+    found = inspect(data, "echo 77")
+    assert (found.store.ids, found.pid, found.is_running) == ((CLUSTER, MEMBER), 77, True)
     assert sorted(read_ids(each)[1] for each in (data / "set-aside").iterdir()) == [1, 2]
     asyncio.run(control(data).fetch(tmp_path / "copy"))
     assert read_ids(tmp_path / "copy") == (CLUSTER, MEMBER)
-
-
-def test_log_that_needs_a_missing_database_is_no_store(data):
-    install(data, MEMBER)
-    (data / "member/snap/1.snap").touch()
-
-    assert not asyncio.run(control(data).probe()).has_store
 
 
 def test_store_of_a_running_process_stays(data):
@@ -64,7 +63,9 @@ def test_store_of_a_running_process_stays(data):
 
 
 def test_check_without_an_answer_is_not_a_stopped_process(data):
-    assert not asyncio.run(control(data, "exit 255").probe()).is_reachable
+    assert not inspect(data, "exit 255").has_no_process
+    with pytest.raises(ClusterError, match="no response via local"):
+        asyncio.run(control(data, "exit 255").is_running())
 
 
 def test_failed_commands_and_logs_hide_the_password(data):
@@ -93,23 +94,3 @@ def test_archive_writes_only_the_files_of_a_store(tmp_path):
     unpack(archive, tmp_path / "data")
 
     assert [each.name for each in tmp_path.rglob("*") if each.is_file()] == ["db"]
-
-
-@pytest.mark.parametrize(
-    ("settings", "objection"),
-    [
-        ("", ""),
-        ("- --data-dir=/srv/etcd/a", ""),
-        ("[--data-dir /data] [] /srv/etcd/a", ""),
-        ("[--data-dir /data/a] [] /srv/etcd", ""),
-        ("[--data-dir /data/b] [] /srv/etcd", "has the data directory /data/b"),
-        ('ETCD_DATA_DIR="/var/lib/etcd"', "has the data directory /var/lib/etcd"),
-        ("- --force-new-cluster", "--force-new-cluster"),
-        ('ETCD_FORCE_NEW_CLUSTER="false" ETCD_WAL_DIR=""', ""),
-        ("--wal-dir=/fast/wal", "--wal-dir"),
-    ],
-)
-def test_configuration_that_would_ignore_a_new_store_is_found(settings, objection):
-    found = Probe(settings=settings).objection("/srv/etcd/a")
-
-    assert (objection in found, bool(found)) == (True, bool(objection))

@@ -1,0 +1,1 @@
+"""The driver for the members that the supervisor runs, with its steps of the operations."""

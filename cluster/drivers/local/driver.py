@@ -1,0 +1,61 @@
+"""The driver for the members that the supervisor runs: conclave's nodes, or real etcds."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from conclave.cluster.drivers.last_seen import LastSeen, Seen
+from conclave.cluster.drivers.supervised import SupervisedDriver
+from conclave.cluster.engine.own import Engine
+from conclave.cluster.host.places import is_mount_point
+from conclave.cluster.management.registry import NodeRegistry
+from conclave.cluster.members.inspection import Inspection
+from conclave.cluster.model.document import Event
+from conclave.cluster.model.state import State
+from conclave.cluster.settings.config import ClusterPaths
+from conclave.cluster.supervisor.supervisor import Supervisor
+
+
+class LocalDriver(SupervisedDriver):
+    """A node's directory may be a mount point, or a link to another disk."""
+
+    def __init__(
+        self, supervisor: Supervisor, engine: Engine, registry: NodeRegistry, paths: ClusterPaths
+    ) -> None:
+        super().__init__(supervisor)
+        self._engine = engine
+        self._registry = registry
+        self._paths = paths
+        self._last_seen = LastSeen(paths.last_seen)
+        self._had_store: set[str] = set()
+        """The nodes whose store was seen while they served."""
+        supervisor.events.follow(self._on_event)
+
+    def _on_event(self, event: Event) -> None:
+        if event["type"] == "node.serving":
+            folder = self._paths.folder(event["node"]).resolve()
+            mount = str(folder) if is_mount_point(folder) else None
+            self._last_seen.note(event["node"], Seen(mount=mount))
+            if self._paths.database(event["node"]).exists():
+                self._had_store.add(event["node"])
+
+    async def inspect(self, name: str) -> Inspection:
+        """A node refuses a wrong store at its start, with a better reason than a look gives. So the
+        store counts here only while a process has it open, which a restart would end."""
+        node, registry = self._node(name), self._registry
+        found = self._engine.inspect(node, registry.settings_of(name), registry.identity)
+        assert found.store is not None
+        seen, folder = self._last_seen.get(name), self._paths.folder(name).resolve()
+        is_unmounted = seen is not None and seen.mount == str(folder) and not is_mount_point(folder)
+        store = replace(
+            found.store,
+            missing_mount=str(folder) if is_unmounted and not found.store.is_whole else None,
+            is_mount_given_up=not folder.exists(),
+        )
+        is_open = node.state in (State.RUNNING, State.PAUSED)
+        return replace(
+            found,
+            is_running=node.live,
+            store=store,
+            checks_own_store=not (is_open and name in self._had_store),
+        )

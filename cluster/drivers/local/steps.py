@@ -1,0 +1,112 @@
+"""The steps of a membership change for the members that the supervisor runs."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from dataclasses import replace
+from typing import Final
+
+from conclave.cluster.directories.space import check_room
+from conclave.cluster.drivers.local.retirement import Retirement
+from conclave.cluster.host.deadline import Deadline
+from conclave.cluster.management.members.gate import Gate
+from conclave.cluster.management.members.requests import COMING, Requests
+from conclave.cluster.management.members.steps import STARTS_MAX, Steps
+from conclave.cluster.management.registry import NodeRegistry
+from conclave.cluster.model.errors import ClusterError
+from conclave.cluster.model.state import DOWN, State
+from conclave.cluster.operations.members.next_step import Actual, Progress
+from conclave.cluster.process.restart_policy import ExitClass
+from conclave.cluster.supervisor.donor import choose_donor
+from conclave.cluster.supervisor.supervisor import Supervisor
+from conclave.cluster.supervisor.table import Node
+from conclave.store.space import size_of_tree
+
+DONOR_S: Final = 2.0
+
+
+class NodeSteps(Steps):
+    def __init__(
+        self,
+        supervisor: Supervisor,
+        gate: Gate,
+        registry: NodeRegistry,
+        retirement: Retirement,
+        requests: Requests,
+    ) -> None:
+        self._supervisor = supervisor
+        self._gate = gate
+        self._registry = registry
+        self._retirement = retirement
+        self._requests = requests
+
+    def peer_url(self, name: str) -> str:
+        return self._registry.peer_url(name)
+
+    async def check(self, name: str) -> None:
+        """The smallest store is the estimate for the new node's copy of the data."""
+        if name in self._supervisor.nodes:
+            await self._gate.check_start(name, with_new_store=True)
+        stores = [node.database for node in self._supervisor.nodes.serving if node.database]
+        if stores:
+            data = stores[0].parent.parent
+            directory = data / name if (data / name).is_dir() else data
+            check_room(f"the store of {name}", directory, min(map(size_of_tree, stores)))
+
+    def prepare(self, name: str) -> None:
+        self._registry.prepare(name)
+
+    async def observe(self, name: str, actual: Actual) -> Actual:
+        progress = _progress_of(self._supervisor.nodes.get(name))
+        return replace(actual, node_id=self._registry.member_id(name), progress=progress)
+
+    async def retire(self, name: str) -> None:
+        if node := self._supervisor.nodes.get(name):
+            await self._retirement.retire(node)
+        else:
+            self._registry.remove(name)
+
+    def admit(self, name: str, member_id: int) -> None:
+        self._supervisor.admit(self._registry.add(name, member_id))
+
+    async def start(self, name: str, deadline: Deadline) -> None:
+        """A copy is usable only if the donor's files have the new member. The donor writes that
+        change with its next entry."""
+        node = self._supervisor.nodes[name]
+        if donor := choose_donor(self._supervisor, node):
+            with suppress(ClusterError):  # the node then gets records
+                await self._requests.ask(
+                    lambda members, _: members.commit_write(donor.direct_endpoint, DONOR_S),
+                    deadline,
+                )
+        await self._gate.start(name)
+
+    async def catch_up(self, name: str, deadline: Deadline) -> None:
+        node = self._supervisor.nodes[name]
+        await self._supervisor.await_work(
+            [node],
+            lambda: _progress_of(node) != "catching-up",
+            deadline,
+            f"waiting for {name} to receive a snapshot",
+        )
+
+    def down_error(self, name: str) -> ClusterError:
+        node = self._supervisor.nodes.get(name)
+        ended = node.exit if node else None
+        reason = (ended["detail"] or ended["reason"]) if ended else "it could not be forked"
+        hint = f"conclave replace {name}, or conclave remove {name}"
+        if ended and ended["reason"] == ExitClass.STORAGE.value:
+            hint = f"free space or repair the disk, then conclave replace {name}"
+        return ClusterError(f"the new node is down: {reason}", hint=hint)
+
+
+def _progress_of(node: Node | None) -> Progress:
+    """How far a new node has come."""
+    if node is None or node.leaving:
+        return "down"
+    if node.state in DOWN - COMING and not node.timers and not node.restarting:
+        by_command = node.exit is not None and node.exit["expected"]
+        return "down" if by_command or node.starts >= STARTS_MAX else "startable"
+    page = node.page.status() if node.state is State.RUNNING else None
+    has_data = page is not None and page.member_id == node.member_id and page.applied > 0
+    return "has-data" if has_data else "catching-up"

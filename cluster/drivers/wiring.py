@@ -1,0 +1,89 @@
+"""Builds the driver of a cluster, with the gate and the steps that belong to it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING, NamedTuple
+
+from conclave.cluster.drivers.local.driver import LocalDriver
+from conclave.cluster.drivers.local.placement import NodePlacement
+from conclave.cluster.drivers.local.retirement import Retirement
+from conclave.cluster.drivers.local.steps import NodeSteps
+from conclave.cluster.engine.own import Engine, Fork
+from conclave.cluster.management.commands import Commands
+from conclave.cluster.management.data.placement import Placement
+from conclave.cluster.management.members.commands import MemberCommands
+from conclave.cluster.management.members.driver import Driver
+from conclave.cluster.management.members.gate import Gate
+from conclave.cluster.management.members.requests import Requests
+from conclave.cluster.management.members.steps import Steps
+from conclave.cluster.management.registry import NodeRegistry
+from conclave.cluster.settings.config import ClusterPaths
+from conclave.cluster.supervisor.supervisor import Supervisor
+
+if TYPE_CHECKING:
+    from conclave.cluster.engine.external.tracker import Tracker
+
+
+class Drive(NamedTuple):
+    """All that differs between the kinds of clusters for a command on members."""
+
+    driver: Driver
+    gate: Gate
+    steps: Steps
+    placement: Placement
+    register: Callable[[Commands, MemberCommands], object] = lambda *_: None
+    """Adds the commands that only this kind has."""
+
+
+def drive(
+    supervisor: Supervisor,
+    engine: Engine,
+    tracker: Tracker | None,
+    registry: NodeRegistry,
+    requests: Requests,
+    retirement: Retirement,
+    fork: Fork,
+    paths: ClusterPaths,
+) -> Drive:
+    """The modules for an external etcd load only for one."""
+    if tracker is not None:
+        return _of_machines(supervisor, engine, tracker, registry, requests, fork, paths)
+    if supervisor.config.capabilities.runs_members:
+        driver: Driver = LocalDriver(supervisor, engine, registry, paths)
+    else:
+        from conclave.cluster.drivers.target import TargetDriver
+        from conclave.cluster.engine.target import TargetEngine
+
+        assert isinstance(engine, TargetEngine)
+        driver = TargetDriver(supervisor, engine, paths)
+    gate = Gate(supervisor, driver)
+    steps = NodeSteps(supervisor, gate, registry, retirement, requests)
+    return Drive(driver, gate, steps, NodePlacement(supervisor, registry, paths))
+
+
+def _of_machines(
+    supervisor: Supervisor,
+    engine: Engine,
+    tracker: Tracker,
+    registry: NodeRegistry,
+    requests: Requests,
+    fork: Fork,
+    paths: ClusterPaths,
+) -> Drive:
+    from conclave.cluster.drivers.machines.driver import MachineDriver
+    from conclave.cluster.drivers.machines.placement import MachinePlacement
+    from conclave.cluster.drivers.machines.plans import Plans
+    from conclave.cluster.drivers.machines.steps import MachineSteps
+    from conclave.cluster.engine.external.engine import ConnectedEngine
+
+    assert isinstance(engine, ConnectedEngine)
+    driver = MachineDriver(supervisor, engine, tracker, requests, fork, paths)
+    gate = Gate(supervisor, driver)
+    return Drive(
+        driver,
+        gate,
+        MachineSteps(supervisor, engine, gate, driver),
+        MachinePlacement(supervisor, engine, tracker, gate, driver, registry, paths),
+        lambda commands, members: Plans(commands, engine, driver, members),
+    )
