@@ -29,6 +29,8 @@ class Seen(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """Those of its process that decide about its store, with absolute paths."""
     script_had_force: bool = False
     """Its `--force-new-cluster` was also found in its start script, so a removal there shows."""
+    apart_id: int | None = None
+    """The member ID with which it has since run as a cluster of its own."""
 
 
 class LastSeen:

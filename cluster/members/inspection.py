@@ -20,6 +20,8 @@ class Store:
     """The cluster ID and the member ID in the log; None = there is no log, or it is corrupt."""
     expected_ids: tuple[int, int] | None = None
     """Those of the member; None = they are not compared."""
+    is_apart: bool = False
+    """The member has run as a cluster of its own with it, which the IDs need not show."""
     new_member_id: int | None = None
     """The ID in a new store that waits beside this one."""
     damage: str | None = None

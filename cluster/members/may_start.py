@@ -142,6 +142,8 @@ def _gap(member: Member, store: Store) -> str | None:
 
 def _stranger(store: Store) -> str | None:
     """Whose data the store has, if not the member's."""
+    if store.is_apart:
+        return f"{store.directory} has the data of a cluster that this member has formed alone"
     if store.ids is None or store.expected_ids in (None, store.ids):
         return None
     assert store.expected_ids is not None

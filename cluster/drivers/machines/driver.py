@@ -91,6 +91,8 @@ class MachineDriver(Driver):
                 self._inspected[member.name] = process, due_s
 
         members = [each for each, _ in self._view.seen.values() if self._engine.machine(each.name)]
+        for member in filter(self._is_apart, members):
+            self._note_apart(member)
         await asyncio.gather(*(inspect(each) for each in members if self._serves(each.name)))
 
     async def refresh(self) -> None:
@@ -116,8 +118,15 @@ class MachineDriver(Driver):
         if not self._responds(name):
             return False
         member, verdict = self._view.seen[name]
-        is_apart = member.is_alone or member.id in self._view.monitor.evidence.estranged
-        return verdict.reason is None and not is_apart
+        return verdict.reason is None and not self._is_apart(member)
+
+    def _is_apart(self, member: PolledMember) -> bool:
+        is_estranged = member.id in self._view.monitor.evidence.estranged
+        return self._responds(member.name) and (member.is_alone or is_estranged)
+
+    def _note_apart(self, member: PolledMember) -> None:
+        self._inspectors.of(member.name).note_apart(member.id)
+        self._inspected.pop(member.name, None)
 
     async def look(self, name: str, *, with_release: bool = False) -> Inspection:
         """What the machine alone shows of a member."""
@@ -233,7 +242,7 @@ class MachineDriver(Driver):
         while True:
             serves = await self._await_read(name, startup.began_s)
             found = await self.look(name)
-            await self._stop_if_forced(name, found)
+            await self._stop_if_apart(name, found)
             if serves:
                 return
             if reason := startup.take(found, time.monotonic()):
@@ -247,14 +256,19 @@ class MachineDriver(Driver):
                 raise WaitTimeout(f"waiting for {name} to serve: {deadline.expiry}")
             report(f"waiting for {name} to serve", 0)
 
-    async def _stop_if_forced(self, name: str, found: Inspection) -> None:
-        """A script can hide the flag from the gate. Then the member must not take any write."""
-        if found.is_running and found.forced_by:
+    async def _stop_if_apart(self, name: str, found: Inspection) -> None:
+        """A script can hide `--force-new-cluster` from the gate, and a store that the flag has
+        changed looks like any other. Such a member must not take any write."""
+        member = self._view.member(name)
+        is_forced = found.is_running and found.forced_by is not None
+        if is_forced or (self._responds(name) and member.is_alone):
+            self._note_apart(member)
             await self.stop(name, 0)
-            cluster = self._supervisor.config.name
+            cause = f", because {found.forced_by} has --force-new-cluster" if is_forced else ""
+            replace = command_for(self._supervisor.config.name, f"replace {name}")
             raise StartFailed(
-                f"it was stopped again, because {found.forced_by} has --force-new-cluster",
-                hint=f"remove that flag, then {command_for(cluster, 'health')}",
+                f"it has started as a cluster of its own{cause}, so it was stopped",
+                hint=f"remove that flag, then {replace}" if is_forced else replace,
             )
 
     async def _await_read(self, name: str, since_s: float) -> bool:

@@ -104,14 +104,16 @@ class Findings:
     def _store(self, expected_ids: tuple[int, int] | None) -> Store:
         answers, asked = self._answers, self._asked
         assert asked.directory is not None
-        new_ids, missing = self._ids("new_log"), self._missing_mount()
+        ids, new_ids, missing = self._ids("log"), self._ids("new_log"), self._missing_mount()
+        apart_id = self._seen.apart_id if self._seen and not self.is_in_use else None
         is_mount_point = answers.first("mount") in (asked.directory, f"{asked.directory}/member")
         return Store(
             directory=asked.directory,
             has_log="log" in answers,
             has_database="database" in answers,
             has_snapshot="snapshot" in answers,
-            ids=self._ids("log"),
+            ids=ids,
+            is_apart=ids is not None and ids[1] == apart_id,
             expected_ids=expected_ids,
             new_member_id=new_ids[1] if new_ids else None,
             is_place_confirmed=self._seen is not None or is_mount_point or "other_files" in answers,

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from conclave.cluster.drivers.last_seen import LastSeen
+import msgspec
+
+from conclave.cluster.drivers.last_seen import LastSeen, Seen
 from conclave.cluster.drivers.machines.control import Control
 from conclave.cluster.drivers.machines.findings import Findings
 from conclave.cluster.drivers.machines.probe import Answers, guard, probe
@@ -60,6 +62,12 @@ class Inspector:
         if findings.is_in_use:
             self._last_seen.note(name, findings.to_remember(self._place))
         return found
+
+    def note_apart(self, member_id: int) -> None:
+        """The member runs as a cluster of its own, so it must not start with this store again."""
+        name = self.control.name
+        seen = self._last_seen.get(name, self._place) or Seen(place=self._place)
+        self._last_seen.note(name, msgspec.structs.replace(seen, apart_id=member_id))
 
 
 class Inspectors:

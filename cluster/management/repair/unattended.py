@@ -273,7 +273,8 @@ class Unattended:
         )
         facts = {f"member {e.name}": e.serves for e in now.members if e.name != problem.step.node}
         facts["quorum"] = now.serves
-        facts["machine"] = node is not None and node.is_absent  # only its machine can tell that
+        found = node.inspection if node else None
+        facts["machine"] = found is not None and found.has_no_process
         facts["destination"] = backups is not None and not backups["error"]
         facts["step"] = not problem.step.obstacle
         free = dict[str, int]()

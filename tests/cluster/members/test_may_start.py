@@ -35,6 +35,7 @@ def refusal(each, **options):
         (ONLY_LOG, "has no member/snap/db", True),
         ({"has_database": True}, "/etcd has no log", True),
         ({"has_database": True, "is_log_place_known": False}, "in another directory", False),
+        ({**WHOLE, "is_apart": True}, "has formed alone", False),
         ({**WHOLE, "ids": None}, "is corrupt", True),
         ({**WHOLE, "ids": (0xC1, 0xB2)}, "member b2, not a1", False),
         ({**WHOLE, "ids": (0xC2, 0xA1)}, "another cluster, c2", False),
