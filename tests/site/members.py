@@ -51,9 +51,7 @@ class Units(Machines):
         return f"site off {n}"
 
     def boot(self, n: int) -> str:
-        runs = f"[ 0$({self.print_pid(n)}) -gt 0 ]"
-        waits = f"for _ in $(seq 100); do {runs} && break; sleep 0.3; done"
-        return f"site boot {n} && {self.on(n, waits)}"
+        return f"site boot {n}"
 
     def url(self, n: int, port: int) -> str:
         return f"https://{address_of(n)}:{port}"
@@ -65,7 +63,7 @@ class Units(Machines):
         return "etcd"
 
     def entry(self, n: int) -> dict[str, object]:
-        return {"via": f"ssh -F {SSH_CONFIG} m{n}", "sudo": True, **self._preset()}
+        return {"via": f"ssh -F {SSH_CONFIG} m{n}", "sudo": True, **self.control(n)}
 
     def install(self, n: int, settings: Settings) -> str:
         tls: Settings = {}
@@ -75,9 +73,6 @@ class Units(Machines):
             tls[f"{prefix}trusted-ca-file"] = f"{PKI}/ca.crt"
             tls[f"{prefix}client-cert-auth"] = True
         return super().install(n, settings | tls)
-
-    def _preset(self) -> dict[str, str]:
-        return {"unit": "etcd"}
 
 
 class StaticPods(Units):
@@ -128,7 +123,7 @@ class StaticPods(Units):
     def print_pid(self, n: int) -> str:
         return "pgrep --oldest --exact etcd"
 
-    def _preset(self) -> dict[str, str]:
+    def control(self, n: int) -> dict[str, str]:
         return {"static_pod": MANIFEST}
 
     def _edit_manifest(self, n: int, expression: str) -> str:

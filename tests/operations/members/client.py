@@ -17,7 +17,7 @@ from tests.operations.members.machines import Machines
 PREFIX = "client/"
 FIRST_KEY = f"{PREFIX}first"
 """Each snapshot has this key, so no read may ever miss it."""
-PAUSE_S, TIMEOUT_S = 0.25, 1.5
+PAUSE_S, TIMEOUT_S = 0.4, 1.5
 
 
 class Write(NamedTuple):

@@ -8,6 +8,9 @@ from tests.operations.members.plan import FORCED, LOST, UP, State, Step
 from tests.operations.shell import Violation
 from tests.support.polling import pauses
 
+LOST_DATA = "/var/lib/lost"
+"""A copy of a store that a step destroys."""
+
 
 def together(lines: list[str]) -> str:
     """A line that runs lines at the same time, and fails if one of them does."""
@@ -53,22 +56,46 @@ class Etcd:
         damages = [self._damage(n, state, step.variant) for n, state in states.items()]
         return [*([together(ends)] if ends else []), *filter(None, damages)]
 
-    def remove_causes(self, step: Step) -> None:
+    def with_death(self, n: int, command: str) -> str:
+        """A line in which a machine dies when the command has stopped its member, or has ended."""
+        runs = self.machines.on(n, self._runs(n))
+        death = f"while [ ! -e ended ] && {runs}; do sleep 0.05; done; {self.machines.power_off(n)}"
+        return f"({death}) & {command}; code=$?; touch ended; wait; rm ended; (exit $code)"
+
+    def remove_causes(self, step: Step, running: set[int]) -> None:
         """Undo what only an administrator can undo. Lost data stays lost."""
         machines = self.machines
         for n, state in step.states.items():
-            if state in FORCED:
+            if n == self.setup.forced_at_birth and n in running:
+                # The process has the flag too.
+                for line in (machines.stop(n), machines.unforce(n), machines.start(n)):
+                    self.shell.require(line)
+                self._await_process(n)
+            elif state in FORCED:
                 self.shell.require(machines.unforce(n))
             elif state == State.UNMOUNTED:
                 self.shell.require(machines.mount(n))
             elif state == State.DEAD:
                 self.shell.require(machines.boot(n))
+                self._await_process(n)
 
     def return_lost_data(self, n: int) -> None:
         """Put a store back, for a member to which conclave may refuse a new one."""
         data, wal = self.machines.data_dir(n), self.machines.wal_dir(n)
-        lost = self.machines.path(n, "/var/lib/lost.tar")
-        self.shell.require(self.machines.on(n, f"rm -rf {data}/member {wal}; tar -xPf {lost}"))
+        lost = self.machines.path(n, LOST_DATA)
+        # Each directory appears at once, because a service manager may start the member.
+        lines = [f"rm -rf {data}/member {wal}"]
+        for name, path in (("member", f"{data}/member"), ("wal", wal)):
+            lines.append(f"mv {lost}/{name} {path}.back && mv {path}.back {path}")
+        self.shell.require(self.machines.on(n, " && ".join(lines)))
+
+    def _runs(self, n: int) -> str:
+        return f"[ 0$({self.machines.print_pid(n)}) -gt 0 ]"
+
+    def _await_process(self, n: int) -> None:
+        """Until a service manager has started the member. It may exit again at once."""
+        waits = f"for _ in $(seq 50); do {self._runs(n)} && break; sleep 0.3; done"
+        self.shell.require(self.machines.on(n, waits))
 
     def _damage(self, n: int, state: State, variant: int) -> str | None:
         machines = self.machines
@@ -86,8 +113,8 @@ class Etcd:
         }
         line = f"rm -r {paths[state]}"
         if self.setup.has_wal_dir:
-            lost = machines.path(n, "/var/lib/lost.tar")
-            line = f"tar -cSPf {lost} {data}/member {wal} && {line}"
+            lost = machines.path(n, LOST_DATA)
+            line = f"rm -rf {lost} && mkdir {lost} && cp -a {data}/member {wal} {lost} && {line}"
         return machines.on(n, line)
 
     def _peers(self, last: int) -> str:
@@ -104,7 +131,6 @@ class Etcd:
             "initial-advertise-peer-urls": machines.peer_url(n),
             "initial-cluster": self._peers(n if setup.is_grown else setup.size),
             "initial-cluster-state": "existing" if setup.is_grown and n > 1 else "new",
-            "election-timeout": 500,
             "strict-reconfig-check": setup.is_strict,
         }
         return settings | ({"wal-dir": machines.wal_dir(n)} if setup.has_wal_dir else {})

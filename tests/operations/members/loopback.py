@@ -38,13 +38,5 @@ class Loopback(Machines):
         return f"m{n}"
 
     def entry(self, n: int) -> dict[str, object]:
-        entry = {"via": f"ssh m{n}", "logs": f"tail -n 600 {self.path(n, '/log')}"}
-        entry["start_timeout"] = "8s"
-        if self.setup.has_preset:
-            return entry | {"unit": f"m{n}"}
-        return entry | {
-            "check": f"{self.print_pid(n)} | grep -vx 0",
-            "kill": f"systemctl kill --signal=SIGKILL m{n}",
-            "stop": f"systemctl stop m{n}",
-            "start": f"systemctl start m{n}",
-        }
+        logs = f"tail -n 600 {self.path(n, '/log')}"
+        return {"via": f"ssh m{n}", "start_timeout": "8s", **self.control(n), "logs": logs}

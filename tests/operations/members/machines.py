@@ -95,6 +95,19 @@ class Machines(ABC):
     def mount(self, n: int) -> str:
         return self.on(n, f"mount --bind {self.path(n, '/srv/disk')} {self.data_dir(n)}")
 
+    def control(self, n: int) -> dict[str, str]:
+        """The preset of the target file, or its custom commands."""
+        unit = self.unit(n)
+        if self.setup.has_preset:
+            return {"unit": unit}
+        return {
+            "check": f"{self.print_pid(n)} | grep -vx 0",
+            "kill": f"systemctl kill --signal=SIGKILL {unit}",
+            "stop": f"systemctl stop {unit}",
+            "start": f"systemctl start --no-block {unit}",
+            "logs": f"journalctl --unit={unit} --lines=600 --output=cat",
+        }
+
     def install(self, n: int, settings: Settings) -> str:
         """Write the member's configuration, and leave it stopped."""
         path = self._configuration(n)

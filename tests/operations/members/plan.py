@@ -47,6 +47,7 @@ class Source(StrEnum):
 UP = (State.RUNNING, State.FORCED_RUNNING)
 FORCED = (State.FORCED_RUNNING, State.FORCED_STOPPED)
 LOST = (State.EMPTY, State.WITHOUT_SNAP, State.WITHOUT_WAL)
+STOPPING = (Verb.RESTART, Verb.RESTART_ALL, Verb.REPLACE, Verb.RESTORE)
 PAIRS = len(Verb) * len(State)
 """The two numbers have no common factor, so this many consecutive seeds have each pair once."""
 
@@ -88,6 +89,8 @@ class Step(NamedTuple):
     """Whether the subject is the leader before it gets into its state."""
     variant: int
     """Chooses among equal ways to cause the state, or to run the verb."""
+    dies_late: bool = False
+    """Whether the subject's machine lives until the verb has stopped the member."""
 
     @property
     def states(self) -> dict[int, State]:
@@ -96,7 +99,7 @@ class Step(NamedTuple):
     @property
     def name(self) -> str:
         states = ", ".join(f"m{n} is {state}" for n, state in self.states.items())
-        return f"{self.verb}: {states}"
+        return f"{self.verb}: {states}{', from its stop on' if self.dies_late else ''}"
 
     def count(self, *states: State) -> int:
         return sum(state in states for state in self.states.values())
@@ -114,6 +117,12 @@ def plan_of(seed: int, has_static_pods: bool = False) -> Plan:
     size, source = dice.pick(3, 3, 3, 5), dice.choice([*Source])
     is_grown = dice.chance(40)
     first = draw_step(dice, verb, state, size, is_grown)
+    # A lost quorum is a reason to refuse, and would hide what the verb does in the state. So every
+    # other round of the pairs has no further fault.
+    if seed // PAIRS % 2 == 0 and verb != Verb.RECOVER:
+        first = first._replace(others={})
+    elif state == State.DEAD and verb in STOPPING:
+        first = first._replace(others={}, dies_late=True)
     # Custom commands show a configuration only through the running process.
     has_preset = dice.chance(70) or state == State.FORCED_STOPPED
     is_forced_at_birth = dice.chance(30) or (source != Source.FILE and not has_preset)
@@ -153,5 +162,5 @@ def draw_step(dice: Dice, verb: Verb, state: State, size: int, is_grown: bool) -
     elif verb == Verb.DRILL:
         down = {}
     else:
-        down = dict.fromkeys(others[: dice.pick(*[0] * 6, size // 2 - 1, 1, size)], State.STOPPED)
+        down = dict.fromkeys(others[: dice.pick(*[0] * 3, *[1] * 3, 2, size, size)], State.STOPPED)
     return Step(verb, subject, state, down, leads=dice.chance(35), variant=dice.randrange(4))

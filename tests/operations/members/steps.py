@@ -2,7 +2,7 @@
 
 import time
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from pathlib import Path
 
 from tests.operations.members.client import Client
@@ -53,7 +53,7 @@ class Sequence:
         self.truth = Truth(machines, self.client)
 
     def begin(self, auto_repair: bool) -> None:
-        if not self._becomes_whole(2 * self.shell.timeout_s):
+        if not self._serve(self.setup.members, 2 * self.shell.timeout_s):
             raise Violation("etcd itself fails: the new cluster does not serve")
         self.client.begin()
         self.user.connect(auto_repair)
@@ -70,43 +70,56 @@ class Sequence:
 
         causes = self.etcd.causes(step)
         meanwhile = causes if step.verb == Verb.DRILL and step.state not in BEFORE_A_DRILL else []
-        for line in [] if meanwhile else causes:
+        for line in [] if meanwhile or step.dies_late else causes:
             self.shell.require(line)
         before = self.truth.look() if step.verb == Verb.AUTO_REPAIR else self.truth.settle()
         result = self._act(step, meanwhile)
         if meanwhile and not MARK.exists():
             raise Violation(f"a drill on a healthy cluster ends early\n{result.output}")
+        if step.dies_late:
+            self.truth.straggler = step.subject
+            self._await_others(step.subject)
         after = self.truth.settle()
-        self._check_outcome(step, result, before, after)
+        if not step.dies_late:
+            self._check_outcome(step, result, before, after)
         self._check_health(after)
         if not self.shell.findings:
             self._heal(step, after)
 
     def _heal(self, step: Step, view: View) -> None:
-        self.etcd.remove_causes(step)
+        self.etcd.remove_causes(step, view.running)
         if self.setup.has_wal_dir:
             for n, state in step.states.items():
                 if state in LOST and n not in view.running:
                     self.etcd.return_lost_data(n)
         self._follow_hints()
+        self.truth.straggler = None
+        self.truth.settle()
 
     def _act(self, step: Step, meanwhile: list[str]) -> Result:
         if step.verb == Verb.DRILL:
             return self.user.drill(step, meanwhile)
         if step.verb != Verb.AUTO_REPAIR:
-            return self.user.run(step)
+            command = self.user.command_of(step)
+            line = self.etcd.with_death(step.subject, command) if step.dies_late else command
+            return self.shell.run(line)
         # Only time shows that the supervisor does nothing.
         wait_s = AUTO_START_S + AUTO_REPLACE_S + AUTO_MARGIN_S
         if must_succeed(step, self.setup):
             wait_s += 3 * self.shell.timeout_s
         self.shell.script.append(f"sleep {wait_s}  # or until all members serve")
-        self._becomes_whole(wait_s)
+        self._serve(self.setup.members, wait_s)
         # The pause lets a present step go on, so the checks wait for its end.
         return self.shell.run("conclave repair --pause -c prod")
 
-    def _becomes_whole(self, deadline_s: float) -> bool:
+    def _await_others(self, dead: int) -> None:
+        if not self._serve({*self.setup.members} - {dead}, self.shell.timeout_s):
+            raise Violation(f"members stay down because the machine of m{dead} has died")
+
+    def _serve(self, members: Iterable[int], deadline_s: float) -> bool:
+        """Whether these members serve within the time."""
         for pause_s in pauses(deadline_s):
-            if self.truth.look().is_whole:
+            if self.truth.look().readings.keys() >= {*members}:
                 return True
             time.sleep(2 * pause_s)
         return False
@@ -165,5 +178,8 @@ class Sequence:
                 return []
             if health.code and (commands := self.user.commands_in(health)):
                 return commands
+            # If no member responds, only `repair` looks at the machines.
+            if all(member.peers is None for member in view.members.values()):
+                return ["conclave repair --yes -c prod"]
             time.sleep(max(pause_s, 0.5))
         raise Violation(f"the cluster stays unhealthy, and no hint repairs it\n{health.output}")

@@ -50,6 +50,8 @@ class Truth:
         self.machines, self.client, self.setup = machines, client, machines.setup
         self._expendable: dict[str, int] = {}
         """For a cluster ID, the first of its writes that a successor may lack."""
+        self.straggler: int | None = None
+        """A member that has missed the end of an operation. It need not be listed, or serve."""
 
     def allow_loss(self, since: View) -> None:
         """A recovery or a restore may give up the later writes of that cluster."""
@@ -142,14 +144,16 @@ class Truth:
 
     def _disorder(self, view: View) -> str | None:
         """A fault that may pass, as during an election."""
-        lists = {n: each.peers for n, each in view.members.items() if each.peers is not None}
-        urls = sorted(map(self.machines.peer_url, self.setup.members))
+        expected = {*view.members} - {self.straggler}
+        urls = {*map(self.machines.peer_url, expected)}
+        optional = {*map(self.machines.peer_url, view.members)} - urls
+        lists = {n: peers for n in expected if (peers := view.members[n].peers) is not None}
         for n, peers in lists.items():
-            if (listed := sorted(url for _, url in peers)) != urls:
-                return f"m{n} lists other members than the target file: {', '.join(listed)}"
+            if (listed := {url for _, url in peers}) - optional != urls:
+                return f"m{n} lists other members than the target file: {', '.join(sorted(listed))}"
         if len({*lists.values()}) > 1:
             return f"a second cluster exists: {named({*lists})} do not all list the same IDs"
-        idle = view.running - {*view.readings}
-        if idle and len(view.running) >= self.setup.quorum:
+        running = view.running & expected
+        if (idle := running - {*view.readings}) and len(running) >= self.setup.quorum:
             return f"a quorum runs, but {named(idle)} cannot serve"
         return None

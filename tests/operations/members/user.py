@@ -10,6 +10,8 @@ from tests.operations.shell import WORK, Result
 
 ASKS = re.compile(r"conclave (start|replace|repair)\b(?!.*--(yes|pause|resume))")
 ONLY_LOOKS = re.compile(rf"{READ_ONLY.pattern}|conclave diagnose")
+DONE = re.compile(r"^mount [^,;]+, then ")
+"""The administrators have done that before the user follows a hint."""
 MARK = WORK / "has-caused"
 """A drill creates this file when it has put its member into the state."""
 DRILL_HEAD = (
@@ -40,8 +42,9 @@ class User:
     def save_snapshot(self) -> None:
         self.shell.require("rm -f backup.db && conclave snapshot save backup.db -c prod")
 
-    def run(self, step: Step) -> Result:
-        """Run a verb that is one command on the connection."""
+    @staticmethod
+    def command_of(step: Step) -> str:
+        """For a verb that is one command on the connection."""
         name = f"m{step.subject}"
         commands = {
             Verb.START: f"start {name} --yes",
@@ -54,7 +57,7 @@ class User:
             Verb.DEFRAG: f"defrag {name if step.variant % 2 else 'all'}",
             Verb.TRANSFER: f"transfer {name}",
         }
-        return self.shell.run(f"conclave {commands[step.verb]} -c prod")
+        return f"conclave {commands[step.verb]} -c prod"
 
     def drill(self, step: Step, meanwhile: list[str]) -> Result:
         """End the subject in a drill. The lines run before the drill undoes that."""
@@ -76,7 +79,7 @@ class User:
     def commands_in(result: Result) -> list[str]:
         """The commands of the first hint that does more than look."""
         for hint in filter(None, map(hint_in, result.output.splitlines())):
-            commands = leading_commands_of(hint, result.line)
+            commands = leading_commands_of(DONE.sub("", hint), result.line)
             if commands := [each for each in commands if not ONLY_LOOKS.match(each)]:
                 return [f"{each} --yes" if ASKS.match(each) else each for each in commands]
         return []
