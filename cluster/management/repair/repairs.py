@@ -144,6 +144,7 @@ class Repairs:
             self._performer,
             self._paths,
             self._backups,
+            lambda: self._commands.is_changing,
             self._has_drill,
         )
 

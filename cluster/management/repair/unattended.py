@@ -87,7 +87,8 @@ class Unattended:
     """The automatic repairs of one cluster.
 
     Args:
-        has_drill: whether a drill is using the cluster.
+        has_command: whether a command is changing the cluster.
+        has_drill: whether a drill is using it.
     """
 
     def __init__(
@@ -97,6 +98,7 @@ class Unattended:
         performer: Performer,
         paths: ClusterPaths,
         backups: BackupSchedule,
+        has_command: Callable[[], bool],
         has_drill: Callable[[], Awaitable[bool]],
     ) -> None:
         self._supervisor = supervisor
@@ -105,6 +107,7 @@ class Unattended:
         self._data = paths.data
         self._path = paths.repairs
         self._backups = backups
+        self._has_command = has_command
         self._has_drill = has_drill
         self._ledger = Ledger.read(self._path)
         self._problems: dict[str, Problem] = {}
@@ -176,19 +179,21 @@ class Unattended:
     async def _turn(self, group: asyncio.TaskGroup) -> None:
         glance = self._survey.glance()
         self._follow(glance)
-        is_shared = self._performer.lock.locked() or self._performer.is_busy()
+        is_locked = self._performer.lock.locked()
         due = []
         for problem in self._problems.values():
             self._check_retry(problem, glance.situation)
             if self._is_held() or self._is_taken(problem.step, glance):
                 problem.since_s = time.monotonic()
-            elif is_shared and problem.step.action != "start":
+            elif problem.step.action != "start" and (is_locked or self._must_wait(problem.step)):
                 if not self._has_lock:  # the command may be the person's repair
                     problem.since_s = time.monotonic()
             elif self._is_due(problem):
                 due.append(problem)
-        if due and not (is_shared and self._seeks_starts):
-            work = self._start_beside() if is_shared else self._repair()
+        has_only_starts = all(each.step.action == "start" for each in due)
+        is_beside = is_locked or (has_only_starts and self._performer.is_busy())
+        if due and not (is_beside and self._seeks_starts):
+            work = self._start_beside() if is_beside else self._repair()
             self._tasks.add(task := group.create_task(_surviving(work)))
             task.add_done_callback(self._tasks.discard)
 
@@ -198,7 +203,7 @@ class Unattended:
             self._has_lock = True
             try:
                 if look := await self._look(self._may_perform):
-                    await self._act(look, only_starts=self._performer.is_busy())
+                    await self._act(look, only_starts=False)
             finally:
                 self._has_lock = False
 
@@ -223,7 +228,9 @@ class Unattended:
         """Nothing is awaited between the look, these checks and the first command of the step."""
 
         def is_open(step: Step) -> bool:
-            return (step.action == "start" or not only_starts) and not self._is_taken(step, look)
+            if step.action == "start":
+                return not self._is_taken(step, look)
+            return not (only_starts or self._must_wait(step))
 
         steps = [each for each in look.steps if is_open(each)]
         if possible := [each for each in steps if not each.obstacle and self._may_perform(each)]:
@@ -235,6 +242,11 @@ class Unattended:
         supervisor = self._supervisor
         is_off = supervisor.closing or not supervisor.config.auto_repair
         return is_off or self._ledger.is_paused(time.time())
+
+    def _must_wait(self, step: Step) -> bool:
+        """For any step but a start. The attempts of an unfinished operation may never end, and
+        must not keep a database full."""
+        return self._has_command() if step.action in OF_SPACE else self._performer.is_busy()
 
     def _is_taken(self, step: Step, look: Look) -> bool:
         """Whether it is the start of a member that another command is working on."""
