@@ -30,6 +30,7 @@ class Cluster:
         self._etcd = etcd
         status = self.client.status()
         self._directory = Path(status["directory"])
+        self.first_ids = {node["id"] for node in status["nodes"]}
         self.endpoints = {node["name"]: f"http://{node['client']}" for node in status["nodes"]}
 
     def at(self, *names: str, timeout_s: float = 30.0) -> EtcdClient:

@@ -127,7 +127,11 @@ def _cause(cluster: Cluster, case: Case, slowness: ExitStack) -> tuple[dict[str,
 
 def _kill_leader(cluster: Cluster, victims: dict[str, str]) -> None:
     """Kill it during the replacement, and add it to the victims."""
-    assert _await(lambda: bool(cluster.events("member.removed")), 0.0), "no member was removed"
+
+    def has_left() -> bool:
+        return not cluster.first_ids <= {each["id"] for each in cluster.client.status()["nodes"]}
+
+    assert _await(has_left, 0.0), "no member was removed"
     leader = cluster.client.status()["leader"]
     name = next(e for e in (leader, *cluster.endpoints) if e is not None and e not in victims)
     faults.hit_members(cluster, {name: "kill"}, random.Random())
