@@ -119,20 +119,21 @@ def test_replacement_of_all_stores_is_completed(etcd, home, tmp_path, command, s
         etcd.lose_disk("a", "b")
     saved = f"{home.client('prod').status()['directory']}/saved"
 
-    def once_c_has(entry, file, checks):
-        """Commands run on all machines at once. So one `check` of `a` waits until `c` is ahead."""
-        count = f"ls '{saved}'/{file} && echo >>count && [ $(wc -l <count) = {checks} ]"
-        wait = f"timeout 20 sh -c 'until [ -d ../c/data/{entry} ]; do sleep 0.1; done'"
-        return f"{count} && {wait}"
+    def once_c_has(entry, seconds):
+        return f"timeout {seconds} sh -c 'until [ -d ../c/data/{entry} ]; do sleep 0.01; done'"
 
+    # No command of the target file runs during the transfers, so the hook leaves a process behind.
+    # The swaps run on all machines at once, so each `check` of `a` waits for `c` to get ahead.
+    pid = home.client("prod").status()["supervisor"]["pid"]
+    later = f"({once_c_has('member.new', 20)}; kill -KILL {pid}) >/dev/null 2>&1 &"
     points = {
         "stopping": ("stop", "sleep 1"),
-        "sending": ("check", once_c_has("member.new", ".scratch-*/intent.json", 2)),
-        "committed": ("check", recorded(home, ".operation")),
-        "moving": (
+        "sending": (
             "check",
-            once_c_has("set-aside", ".operation", 3 if command == "restore" else 1),
+            f"ls '{saved}'/.scratch-*/intent.json && rm hook && {{ {later} false; }}",
         ),
+        "committed": ("check", recorded(home, ".operation")),
+        "moving": ("check", f"{recorded(home, '.operation')} && {once_c_has('set-aside', 2)}"),
         "adopted": ("start",),
         "starting": ("start", "sleep 2"),
     }

@@ -70,7 +70,7 @@ def test_failed_start_says_that_the_log_is_cut_before_the_crash(etcd, home):
     etcd.run("c", "kill")
 
     assert "let 'logs' print 600 lines" in home("start", "c", "--yes").stderr
-    assert "conclave repair" in home("restart", "c", "--rolling").stderr
+    assert "conclave replace c" in home("restart", "c", "--rolling").stderr
 
 
 @pytest.mark.long

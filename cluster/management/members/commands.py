@@ -95,7 +95,7 @@ class MemberCommands:
         names = self._absent(selectors)
         if (rest := [each for each in selectors if each not in names]) or not names:
             names += [node.name for node in self._commands.select_nodes(rest)]
-        await self._gate.refresh()
+        self._supervisor.check_stores_free()
         for name in names:
             await self._checked_replacement(name, deadline_after(IDLE_MS["replace"]), names)
         return names
