@@ -73,7 +73,7 @@ class Inspection:
     defect: ClusterError | None = None
     """Why any start would fail: the program, a file, a certificate or the release."""
     present_store_defect: ClusterError | None = None
-    """Why it could not use the store that it has, such as the owner."""
+    """Why it could not run with the store that it has, such as its owner."""
     new_store_defect: ClusterError | None = None
     """Why it cannot be given a new store."""
 

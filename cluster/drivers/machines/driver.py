@@ -145,7 +145,23 @@ class MachineDriver(Driver):
             damage = await self.control(name).store_fault()
             found = replace(found, store=replace(found.store, damage=damage))
         defect = self._mismatch(name, found) or found.defect
-        return replace(found, defect=defect or await self._against_joining(name, found.release))
+        return replace(
+            found,
+            defect=defect or await self._against_joining(name, found.release),
+            present_store_defect=found.present_store_defect or self._eviction(name),
+        )
+
+    def _eviction(self, name: str) -> ClusterError | None:
+        """A forced member tells each former peer that it was removed, and that one exits."""
+        history = self._view.monitor.history
+        for member, _ in self._view.seen.values():
+            if member.name != name and member.responds and history.has_seceded(member.id):
+                return Conflict(
+                    f"{name} would be evicted again: {member.name} runs as a forced cluster",
+                    hint=f"stop {member.name} on its machine, remove its --force-new-cluster, "
+                    "then run the command again",
+                )
+        return None
 
     def _mismatch(self, name: str, found: Inspection) -> ClusterError | None:
         """Whether the commands and the data directory in the target file are another member's."""
