@@ -17,7 +17,8 @@ UNIT = """[Unit]
 DefaultDependencies=no
 [Service]
 User=nobody
-EnvironmentFile=/etc/systemd/system/etcd.conf
+EnvironmentFile={variables}
+ExecStartPre=/bin/true
 ExecStart=/opt/etcd {flags}
 """
 
@@ -62,7 +63,7 @@ def test_container_is_started_and_replaced(etcd, home, podman, tmp_path):
         assert "failed to open database" in home("start", "c", "--yes").stderr
         shutil.rmtree(data / "member")
         etcd.connect(home, changes={"c": {**preset, "data_dir": str(tmp_path / "mistyped")}})
-        assert "has the data directory /data" in home("replace", "c", "--yes").stderr
+        assert f"has the data directory {data}," in home("replace", "c", "--yes").stderr
         etcd.connect(home, changes={"c": preset})
         home.done("replace", "c", "--yes")
 
@@ -71,11 +72,13 @@ def test_container_is_started_and_replaced(etcd, home, podman, tmp_path):
 
 @pytest.mark.skipif(not os.path.exists(SYSTEMD), reason="needs systemd")
 def test_unit_is_started_and_replaced(etcd, home, podman, tmp_path):
-    """This machine's systemd runs in a container, and `systemctl` leads there."""
+    """This machine's systemd runs in a container, and `systemctl` leads there. The unit's files and
+    rights differ from this machine's, so it has `ExecStartPre`, which keeps them from a check."""
     keys, data, units = etcd.keys("a"), etcd.data_dir("c"), tmp_path / "units"
     units.mkdir()
-    (units / "etcd.service").write_text(UNIT.format(flags=" ".join(flags_of_c(etcd))))
-    (units / "etcd.conf").write_text(f"# ETCD_WAL_DIR=/wal\nETCD_DATA_DIR={data}\n")
+    flags, variables = " ".join(flags_of_c(etcd)), data.parent / "etcd.conf"
+    (units / "etcd.service").write_text(UNIT.format(flags=flags, variables=variables))
+    variables.write_text(f"# ETCD_WAL_DIR=/wal\nETCD_DATA_DIR={data}\n")
     for path in (data, *data.rglob("*")):
         shutil.chown(path, "nobody")
     mounts = ["/usr:/usr:ro", f"{etcd.program}:/opt/etcd:ro", f"{units}:/etc/systemd/system"]

@@ -146,7 +146,7 @@ class Findings:
     # What a start needs.
 
     def _against_any_start(self, release: str | None) -> ClusterError | None:
-        if "other_directory" in self._answers:
+        if "other_directory" in self._answers and not self._setup.defect:
             named, given = self._asked.configured_directory, self._asked.directory
             return self._wrong(f"its configuration has the data directory {named}, not {given}")
         reason = self._setup.defect or self._against_files() or self._against_flags(release)

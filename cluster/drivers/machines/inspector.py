@@ -28,7 +28,7 @@ class Inspector:
         self.control = control
         self._last_seen = last_seen
         self._place = f"{control.machine.via} {control.machine.data_dir}"
-        self._questions = setup_of(control.machine, Answers(), None).questions
+        self._questions = setup_of(control.machine, Answers(), None, None).questions
         self.guard = ""
         """As `probe.guard`, with sudo if that is needed."""
         self.new_owner: str | None = None
@@ -49,7 +49,7 @@ class Inspector:
                 answers = Answers(await self.control.ask(text))
             except ClusterError as error:
                 return Inspection(error=error)
-            setup = setup_of(machine, answers, seen)
+            setup = setup_of(machine, answers, seen, ids)
             if setup.questions == asked:
                 break
             asked = self._questions = setup.questions

@@ -93,11 +93,15 @@ MENTIONS_FORCE: Final = """\
 RUNNING: Final = """\
 is_etcd() {{ first=$(tr '\\0' '\\n' <"/proc/$1/cmdline" | head -n 1)
   case ${{first##*/}} in etcd*) ;; *) false;; esac; }} 2>/dev/null
-is_etcd "$pid" || [ -z "${{dir:-}}" ] || [ {searches} = no ] ||
-  pid=$(ls -l /proc/[0-9]*/fd 2>/dev/null | db="$(readlink -f "$dir")/member/snap/db" awk '
-    /^[/]proc/ {{ split($0, path, "/") }} index($0, "-> " ENVIRON["db"]) {{ print path[3]; exit }}')
+is_etcd "$pid" || pid={pid}
+is_etcd "$pid" || [ {searches} = no ] || for each in /proc/[0-9]*; do
+  read -r name <"$each/comm" && case $name in etcd*) ;; *) false;; esac || continue
+  number=$(ls -l "$each/fd" | sed -n 's/.* \\([0-9]*\\) -> .*[.]wal$/\\1/p' | head -n 1)
+  file=$each/fd/$number
+  [ -z "$number" ] || echo candidate "${{each##*/}}" $(od -An -v -tx1 -N {head_bytes} "$file")
+done 2>/dev/null
 if is_etcd "$pid"; then
-  [ ! "/proc/$pid/root" -ef / ] || echo same_root
+  echo "etcd $pid"; [ ! "/proc/$pid/root" -ef / ] || echo same_root
   echo "cwd $(readlink "/proc/$pid/cwd")"; echo "exe $(readlink "/proc/$pid/exe")"
   sed -n 's/^\\(Uid\\|Gid\\|Groups\\):[[:space:]]*/\\1 /p' "/proc/$pid/status"
   echo '{section}cmdline'; tr '\\0' '\\n' <"/proc/$pid/cmdline"
@@ -121,6 +125,8 @@ class Questions(NamedTuple):
     log_directory: str | None = None
     mounts: tuple[str, ...] = ()
     """The mount points at which the store was seen."""
+    pid: int | None = None
+    """The process that has the member's log open, if `check` does not print it."""
     config_file: str | None = None
     program: str | None = None
     account: Account | None = None
@@ -178,8 +184,8 @@ def probe(machine: Machine, asked: Questions, *, with_release: bool) -> str:
     if with_release and (version := machine.commands.get("version")):
         parts.append(f"said=$( (\n{version}\n) 2>&1) || echo no_version; set -f")
         parts.append("echo version $said; set +f")
-    searches = "no" if machine.form in ("container", "static-pod") else "yes"
-    parts.append(RUNNING.format(section=SECTION, searches=searches))
+    process = {"pid": asked.pid or 0, "searches": "yes" if machine.form is None else "no"}
+    parts.append(RUNNING.format(**process, section=SECTION, head_bytes=HEAD_BYTES))
     if settings := machine.commands.get("settings"):
         parts.append(f"echo '{SECTION}settings'; (\n{settings}\n) 2>/dev/null; echo")
     if asked.config_file:

@@ -16,6 +16,7 @@ from conclave.cluster.drivers.machines import launch as launches
 from conclave.cluster.drivers.machines.launch import Launch
 from conclave.cluster.drivers.machines.probe import Answers, Questions, mentions_force
 from conclave.cluster.engine.external.machine import Machine
+from conclave.cluster.engine.stores.etcd_log import ids_in
 from conclave.node.flags.errors import Refused, UsageError
 from conclave.node.flags.flag import ParsedFlags
 from conclave.node.flags.of_etcd import config_file_of, flags_in, flags_of
@@ -44,8 +45,14 @@ class Setup:
     """For `Seen.flags`."""
 
 
-def setup_of(machine: Machine, answers: Answers, seen: Seen | None) -> Setup:
-    """The setup as far as some answers show it. Those to its questions may show more."""
+def setup_of(
+    machine: Machine, answers: Answers, seen: Seen | None, ids: tuple[int, int] | None
+) -> Setup:
+    """The setup as far as some answers show it. Those to its questions may show more.
+
+    Args:
+        ids: those in the member's log, by which its process is found.
+    """
     declared = launches.declared(machine.form, answers.sections.get("settings", ""))
     process = launches.running(answers)
     is_direct = declared is not None and declared.runs_etcd and declared.is_complete
@@ -55,6 +62,7 @@ def setup_of(machine: Machine, answers: Answers, seen: Seen | None) -> Setup:
     questions = Questions(
         directory=machine.data_dir or None,
         mounts=tuple(filter(None, (seen.mount, seen.log_mount))) if seen else (),
+        pid=_pid(answers, ids),
         program=_program(owner),
         account=owner.account if owner else None,
         scripts=() if is_declared else _scripts(machine, declared),
@@ -71,6 +79,15 @@ def setup_of(machine: Machine, answers: Answers, seen: Seen | None) -> Setup:
         except (Refused, UsageError) as error:
             setup = _refused(setup, error)
     return _with_scripts(setup, machine, answers, seen)
+
+
+def _pid(answers: Answers, ids: tuple[int, int] | None) -> int | None:
+    """Nothing is asked about a process that `check` has named."""
+    for pid, _, head in (each.partition(" ") for each in answers.all("candidate")):
+        if ids_in(bytes.fromhex(head)) == ids:
+            return int(pid)
+    found = answers.number("etcd")
+    return None if found == answers.number("process", 1) else found
 
 
 def _remembered(seen: Seen | None) -> Launch | None:

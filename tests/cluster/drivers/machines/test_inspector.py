@@ -178,9 +178,9 @@ def test_flags_of_the_last_process_stand_for_a_script(host, prints_pid):
     assert "may be in another directory" in host.refusal()
 
     variables = {"ETCD_DATA_DIR": "data", "ETCD_WAL_DIR": "wal"}
-    with open(host.data / "member/snap/db") as database:
+    with open(next(host.folder.glob("wal/*.wal"))) as log:
         process = subprocess.Popen(
-            [host.program], env=variables, cwd=host.folder, stdin=subprocess.PIPE, stderr=database
+            [host.program], env=variables, cwd=host.folder, stdin=subprocess.PIPE, stderr=log
         )
     check = f"echo {process.pid}" if prints_pid else "true"
     assert host.member(check=check, serves=True).inspection.store.is_whole
