@@ -48,6 +48,7 @@ UP = (State.RUNNING, State.FORCED_RUNNING)
 FORCED = (State.FORCED_RUNNING, State.FORCED_STOPPED)
 LOST = (State.EMPTY, State.WITHOUT_SNAP, State.WITHOUT_WAL)
 STOPPING = (Verb.RESTART, Verb.RESTART_ALL, Verb.REPLACE, Verb.RESTORE)
+GIVING_STORES = (Verb.REPLACE, Verb.RECOVER, Verb.RESTORE)
 PAIRS = len(Verb) * len(State)
 """The two numbers have no common factor, so this many consecutive seeds have each pair once."""
 
@@ -119,7 +120,8 @@ def plan_of(seed: int, has_static_pods: bool = False) -> Plan:
     first = draw_step(dice, verb, state, size, is_grown)
     # A lost quorum is a reason to refuse, and would hide what the verb does in the state. So every
     # other round of the pairs has no further fault.
-    if seed // PAIRS % 2 == 0 and verb != Verb.RECOVER:
+    is_plain = seed // PAIRS % 2 == 0
+    if is_plain and verb != Verb.RECOVER:
         first = first._replace(others={})
     elif state == State.DEAD and verb in STOPPING:
         first = first._replace(others={}, dies_late=True)
@@ -137,12 +139,14 @@ def plan_of(seed: int, has_static_pods: bool = False) -> Plan:
         states += [State.FORCED_STOPPED] if has_preset else []
         steps.append(draw_step(dice, dice.choice(verbs), dice.choice(states), size, is_grown))
     needs_mounts = any(step.state == State.UNMOUNTED for step in steps)
+    # For these verbs, --wal-dir is another reason to refuse.
+    avoids_wal_dir = verb in GIVING_STORES and (is_plain or first.dies_late)
     setup = Setup(
         size=size,
         source=source,
         has_preset=has_preset,
         has_mounts=dice.chance(20) or needs_mounts,
-        has_wal_dir=dice.chance(15),
+        has_wal_dir=dice.chance(15) and not avoids_wal_dir,
         is_grown=is_grown,
         is_restored=is_restored and not is_forced_at_birth,
         is_strict=dice.chance(40) and not is_grown,
