@@ -26,6 +26,7 @@ from conclave.cluster.management.members.upgrade import check_release
 from conclave.cluster.members.inspection import Inspection
 from conclave.cluster.model.errors import ClusterError, Conflict, StartFailed, Unsafe, WaitTimeout
 from conclave.cluster.model.state import State
+from conclave.cluster.process.attendant import STILL_RUNS
 from conclave.cluster.settings.config import ClusterPaths
 from conclave.cluster.supervisor.supervisor import Supervisor
 from conclave.progress import report
@@ -214,6 +215,9 @@ class MachineDriver(Driver):
         before = {each.name: each.version for each, _ in self._view.seen.values()}
         report(f"restarting {name}", 0)
         if name in nodes and nodes[name].state is State.EXITED:
+            if await self.control(name).is_running():
+                text = f"its port is closed, but its 'check' command says: {STILL_RUNS}"
+                raise Conflict(text, hint=self._engine.check_hint)
             await self.start(name)
         elif reason := self.why_down(name):
             text = f"maintenance requires a response from {name} ({reason})"

@@ -93,26 +93,30 @@ class Gate:
 
         Only contact with the leader after this call counts, because a member that was cut off a
         moment ago still looks healthy. Members need some time after an election or a restart, so
-        the refusal comes at once only if waiting cannot help. A caller that has left is refused
-        or passes at once.
+        the refusal comes at once only if waiting cannot help. The wait also ends when the caller
+        leaves.
         """
         supervisor, asked_ms = self._supervisor, self._supervisor.events.now_ms()
 
         def refusal() -> ClusterError | None:
-            health, waited_ms = supervisor.health.look(), supervisor.events.now_ms() - asked_ms
+            waited_ms, health = supervisor.events.now_ms() - asked_ms, supervisor.health.look()
             in_touch = confirmed_voters(health, waited_ms, may_lag=absence != "restart")
             members = [_unless_in(in_touch, each) for each in self._members()]
             found = self._may_leave(names, members, absence)
             return found or (self._against_cut(names, health) if absence == "restart" else None)
 
+        error: ClusterError | None = None
+
         def is_decided() -> bool:
+            nonlocal error
+            if (error := refusal()) is None or caller_has_left():
+                return True
             at_best = [self._at_best(each) for each in self._members()]
-            is_hopeless = self._may_leave(names, at_best, absence) is not None
-            return is_hopeless or caller_has_left() or refusal() is None
+            return self._may_leave(names, at_best, absence) is not None
 
         with suppress(WaitTimeout):
             await supervisor.until(is_decided, supervisor.health.limits.commit_ms, "health")
-        if (error := refusal()) is not None:
+        if error is not None:
             if absence != "restart":
                 error.hint = recovery_hint(supervisor) or error.hint
             raise error
