@@ -99,6 +99,7 @@ class ClusterCommands:
             await self._tracker.refresh()
         if self._comparer is not None:
             await self._comparer.refresh()
+        await self._commands.gate.review()
         await self._supervisor.health.measure_disks()
         health = await self._supervisor.measured_health(params.heartbeat_max_ms, since_ns)
         health = self._daemon.explained(health)

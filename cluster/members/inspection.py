@@ -68,6 +68,8 @@ class Inspection:
     """The place at which `--force-new-cluster` is set, such as "its unit"."""
     is_force_certain: bool = True
     """False = the last process had that flag, and the next command line cannot be read."""
+    runs_forced: bool = False
+    """The present process has that flag on its command line, or in a variable."""
     release: str | None = None
     """The release of etcd that a start would run."""
     defect: ClusterError | None = None

@@ -1,7 +1,7 @@
 """Reads the configuration of a real etcd, of any release. Pure.
 
-`conclave-etcd` refuses what it does not support. Here, every flag counts, and only the values of
-switches are checked.
+`conclave-etcd` refuses what it does not support. Here, every flag counts, and only switches and
+numbers are checked.
 """
 
 from __future__ import annotations
@@ -13,16 +13,16 @@ from conclave.node.flags.config_file import words_of
 from conclave.node.flags.flag import PREFIX, Flag, ParsedFlags, ValueType, read
 from conclave.node.flags.flag_table import FLAGS
 
-SWITCHES: Final = (ValueType.SWITCH, ValueType.LOOSE)
-AS_TEXT: Final = {
-    name: Flag(name, each.kind if each.kind in SWITCHES else ValueType.TEXT, each.default, "")
+CHECKED: Final = (ValueType.SWITCH, ValueType.LOOSE, ValueType.COUNT, ValueType.NUMBER)
+OF_ETCD: Final = {
+    name: Flag(name, each.kind if each.kind in CHECKED else ValueType.TEXT, each.default, "")
     for name, each in FLAGS.items()
 }
 
 
 def config_file_of(arguments: Sequence[str], variables: Mapping[str, str]) -> str | None:
     """The file that replaces all flags and variables. Raises as `flags_of`."""
-    named = read(arguments, {}, AS_TEXT, lenient=True).text("config-file")
+    named = read(arguments, {}, OF_ETCD, lenient=True).text("config-file")
     return named or variables.get(f"{PREFIX}CONFIG_FILE") or None
 
 
@@ -32,7 +32,7 @@ def flags_of(arguments: Sequence[str], variables: Mapping[str, str]) -> ParsedFl
     Raises:
         UsageError, Refused: etcd would not start.
     """
-    return read(arguments, variables, AS_TEXT, lenient=True)
+    return read(arguments, variables, OF_ETCD, lenient=True)
 
 
 def flags_in(content: str, path: str) -> ParsedFlags:

@@ -19,7 +19,7 @@ DefaultDependencies=no
 User=nobody
 EnvironmentFile={variables}
 ExecStartPre=/bin/true
-ExecStart=/opt/etcd {flags}
+ExecStart={program} {flags}
 """
 
 
@@ -77,11 +77,13 @@ def test_unit_is_started_and_replaced(etcd, home, podman, tmp_path):
     keys, data, units = etcd.keys("a"), etcd.data_dir("c"), tmp_path / "units"
     units.mkdir()
     flags, variables = " ".join(flags_of_c(etcd)), data.parent / "etcd.conf"
-    (units / "etcd.service").write_text(UNIT.format(flags=flags, variables=variables))
+    (units / "etcd.service").write_text(
+        UNIT.format(flags=flags, variables=variables, program=etcd.program)
+    )
     variables.write_text(f"# ETCD_WAL_DIR=/wal\nETCD_DATA_DIR={data}\n")
     for path in (data, *data.rglob("*")):
         shutil.chown(path, "nobody")
-    mounts = ["/usr:/usr:ro", f"{etcd.program}:/opt/etcd:ro", f"{units}:/etc/systemd/system"]
+    mounts = ["/usr:/usr:ro", f"{etcd.program}:{etcd.program}:ro", f"{units}:/etc/systemd/system"]
     mounts.append(f"{data.parent}:{data.parent}")
     options = "--network=host --systemd=always " + " ".join(f"-v {each}" for each in mounts)
     with podman.running(SYSTEMD, "--unit=etcd.service", options=options) as name:

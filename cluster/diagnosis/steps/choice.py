@@ -96,7 +96,11 @@ def _through_gate(step: Step, member: Member, now: Situation) -> Step:
     if member.inspection is None or member.unmanaged:
         return step
     refusal = may_start(member, now.cluster, with_new_store=step.action == "replace")
-    return replace(step, obstacle=refusal.message, advice=refusal.hint) if refusal else step
+    if refusal is None:
+        return step
+    # A machine that was silent may be back by the time that a person reads the hint.
+    advice = step.advice if member.inspection.error else refusal.hint
+    return replace(step, obstacle=refusal.message, advice=advice)
 
 
 def _replacements(now: Situation) -> Iterator[Step]:

@@ -223,9 +223,23 @@ class MachineDriver(Driver):
             text = f"maintenance requires a response from {name} ({reason})"
             raise Unsafe(text, hint="conclave health")
         else:
-            await self._restarts.restart(name)
+            await self._restart_running(name)
         await self.await_service(name, lambda: self._lacks_quorum(name))
         await self._check_new_release(name, before)
+
+    async def _restart_running(self, name: str) -> None:
+        async def check_process() -> None:
+            await self._stop_if_apart(name, await self.look(name))
+
+        try:
+            await self._restarts.restart(name, check_process)
+        except ClusterError as error:
+            if not error.hint:
+                if (await self.look(name)).has_no_process:
+                    error.message = (await self._failure(name, error.message)).message
+                start = command_for(self._supervisor.config.name, f"start {name}")
+                error.hint = f"fix that on its machine, then {start}"
+            raise
 
     def _lacks_quorum(self, coming: str) -> bool:
         voters = [each for each, _ in self._view.seen.values() if not each.learner]
@@ -268,6 +282,7 @@ class MachineDriver(Driver):
             if reason := startup.take(found, time.monotonic()):
                 raise found.error or await self._failure(name, reason)
             if startup.has_survived and not found.error:
+                await self._stop_if_foreign(name)
                 if on_survival is not None:
                     await on_survival(found)
                 if lacks_quorum():
@@ -280,15 +295,24 @@ class MachineDriver(Driver):
         """A script can hide `--force-new-cluster` from the gate, and a store that the flag has
         changed looks like any other. Such a member must not take any write."""
         member = self._view.member(name)
-        is_forced = found.is_running and found.forced_by is not None
+        is_forced = found.runs_forced or (found.is_running and found.forced_by is not None)
         if is_forced or (self._responds(name) and member.is_alone):
             self._note_apart(member)
             await self.stop(name, 0)
-            cause = f", because {found.forced_by} has --force-new-cluster" if is_forced else ""
+            cause = ", with --force-new-cluster" if is_forced else ""
             replace = command_for(self._supervisor.config.name, f"replace {name}")
             raise StartFailed(
                 f"it has started as a cluster of its own{cause}, so it was stopped",
                 hint=f"remove that flag, then {replace}" if is_forced else replace,
+            )
+
+    async def _stop_if_foreign(self, name: str) -> None:
+        """With other IDs, it has not used its store. So that stays fit for the next start."""
+        if self._view.monitor.foreign_endpoint(self._view.member(name)):
+            await self.stop(name, 0)
+            raise StartFailed(
+                "it has started as another cluster, and not with its store, so it was stopped",
+                hint=self._engine.check_hint,
             )
 
     async def _await_read(self, name: str, since_s: float) -> bool:

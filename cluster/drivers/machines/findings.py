@@ -61,6 +61,7 @@ class Findings:
             store_error=store_error,
             forced_by=setup.forced_by,
             is_force_certain=setup.is_force_certain,
+            runs_forced=setup.runs_forced,
             release=release[0] if release else None,
             defect=self._against_any_start(release[0] if release else None),
             present_store_defect=self._against_rights(answers.first("forbidden")),
@@ -105,6 +106,7 @@ class Findings:
         answers, asked = self._answers, self._asked
         assert asked.directory is not None
         ids, new_ids, missing = self._ids("log"), self._ids("new_log"), self._missing_mount()
+        is_known = self._setup.is_known or self._seen is not None
         apart_id = self._seen.apart_id if self._seen and not self.is_in_use else None
         is_mount_point = answers.first("mount") in (asked.directory, f"{asked.directory}/member")
         return Store(
@@ -117,7 +119,7 @@ class Findings:
             expected_ids=expected_ids,
             new_member_id=new_ids[1] if new_ids else None,
             is_place_confirmed=self._seen is not None or is_mount_point or "other_files" in answers,
-            is_log_place_known=self._setup.is_known or self._seen is not None,
+            is_log_place_known=is_known and ("log" in answers or "usual_log" not in answers),
             log_directory=asked.log_directory,
             missing_mount=missing,
             is_mount_given_up=missing in answers.all("no_mount_point"),
@@ -156,14 +158,18 @@ class Findings:
         answers, asked = self._answers, self._asked
         if asked.account and "no_account" in answers:
             return f"the account {asked.account.user} does not exist"
-        if self._setup.is_prepared:
-            return None
         if "no_program" in answers:
             return f"its program {asked.program} is missing, or not executable"
         if "no_version" in answers and "script" not in answers:
             return f"its 'version' command fails: {answers.first('version') or 'no output'}"
+        if problem := answers.first("bad_flag"):
+            return f"etcd would refuse its command line: {problem}"
+        if self._setup.is_prepared:
+            return None
         if missing := answers.first("missing"):
-            return f"{missing} is missing"
+            return f"{missing} is missing, or empty"
+        if key := answers.first("wrong_key"):
+            return f"{key} is not the key of its certificate"
         if asked.account and (protected := answers.first("protected")):
             return f"the account {asked.account.user} may not read {protected}"
         return None

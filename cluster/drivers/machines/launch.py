@@ -17,14 +17,12 @@ from typing import Any, Final
 import yaml
 
 from conclave.cluster.drivers.machines.probe import Account, Answers
-from conclave.cluster.engine.external.machine import ENVIRONMENT_FILES, UNREADABLE, Form
+from conclave.cluster.engine.external.machine import ENVIRONMENT_FILES, TWIN, UNREADABLE, Form
 
 EXEC_START: Final = re.compile(r"\{ (?:path=(\S+) ; )?argv\[\]=(.*?)(?: ; ignore_errors=| \}$)")
-PREPARING: Final = (
-    *("ExecStartPre", "StateDirectory", "AmbientCapabilities"),
-    *("RootDirectory", "RootImage", "BindPaths", "BindReadOnlyPaths"),
-)
-"""With any of these, the unit's process may see other files or rights than a probe does."""
+PREPARING: Final = ("ExecStartPre", "StateDirectory", "AmbientCapabilities")
+"""With any of these, the unit's process may find other files or rights than a probe does."""
+REMAPPING: Final = ("RootDirectory", "RootImage", "BindPaths", "BindReadOnlyPaths")
 SHELL_VARIABLE: Final = re.compile(r"\$(?:\{(\w+)\}|(\w+))")
 POD_VARIABLE: Final = re.compile(r"\$\((\w+)\)")
 
@@ -112,7 +110,8 @@ def _of_unit(settings: str) -> Launch | None:
         return Launch(origin="its unit", defect=f"its unit is {state}")
     if (command := EXEC_START.search(properties.get("ExecStart", ""))) is None:
         return None
-    variables = _variables(shlex.split(properties.get("Environment", "")))
+    variables = {name: value for name, value in properties.items() if name.startswith("ETCD_")}
+    variables |= _variables(shlex.split(properties.get("Environment", "")))
     for name, value in _variables(line.strip() for line in files.splitlines()).items():
         variables[name] = value.strip().strip("\"'")
     line = SHELL_VARIABLE.sub(lambda found: variables.get(found[1] or found[2], ""), command[2])
@@ -131,6 +130,7 @@ def _of_unit(settings: str) -> Launch | None:
         account=Account(str(user), properties.get("Group", ""), (*groups,))
         if has_account
         else None,
+        mounts={} if any(map(properties.get, REMAPPING)) else None,
         is_complete=UNREADABLE not in files,
         is_prepared=is_prepared,
         defect=f"{missing} is missing" if missing and not is_prepared else None,
@@ -151,7 +151,7 @@ def _of_container(settings: str) -> Launch:
 
 def _of_static_pod(settings: str) -> Launch:
     pod, *_ = filter(None, yaml.load_all(settings, yaml.BaseLoader))
-    spec = pod["spec"]
+    spec, twin = pod["spec"], re.search(f"^{TWIN}(.+)", settings, re.MULTILINE)
     container = max(spec["containers"], key=lambda each: each.get("name") == "etcd")
     variables = {each["name"]: each.get("value", "") for each in container.get("env") or ()}
     command, arguments = (
@@ -174,6 +174,7 @@ def _of_static_pod(settings: str) -> Launch:
             if (source := sources.get(each["name"]))
         },
         is_prepared=bool(spec.get("initContainers")),
+        defect=f"the kubelet may run {twin[1]} instead of its manifest" if twin else None,
     )
 
 

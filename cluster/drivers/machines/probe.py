@@ -40,13 +40,16 @@ as_account() {{ setpriv --reuid "$uid" --regid "$gid" --groups "$groups" test "$
 if as_account -d / 2>/dev/null; then may() {{ as_account "$@"; }}
 elif [ "$uid" = "$(id -u)" ]; then may() {{ test "$@"; }}; fi"""
 STORE: Final = """\
-dir={directory}; wal={log_directory}
+dir={directory}
+[ "$dir" = {configured} ] || [ "$dir" -ef {configured} ] || echo other_directory
+[ -e "$dir" ] || dir=$(readlink -m "$dir" 2>/dev/null || echo "$dir")
+wal={log_directory}; wal=${{wal:-$dir/member/wal}}
 nearest "$dir"; top=$near
 echo "top_owner $(stat -L -c %u:%g "$top")"
 echo "real $(readlink -f "$top")"
 may -x "$top" || echo "closed $top"
 ls -A "$dir" 2>/dev/null | grep -qvx 'lost+found' || echo bare
-[ -L "$dir" ] && [ ! -e "$dir" ] || [ -z "$(ls -A "$top" 2>/dev/null)" ] ||
+[ -z "$(ls -A "$top" 2>/dev/null)" ] ||
   case $top in "$dir"|"${{dir%/*}}") echo other_files;; esac
 [ ! -e "$dir/member" ] || echo "owner $(stat -L -c %u:%g "$dir/member")"
 for each in "$top" "$dir/member" "$wal" "$dir/member/snap"; do
@@ -67,17 +70,26 @@ for each in {mounts}; do [ -e "$each" ] || echo "no_mount_point $each"; done
 echo used $(du -sk "$dir/member" 2>/dev/null | cut -f 1)
 head_of() {{ [ ! -f "$2" ] || echo $1 $(od -An -v -tx1 -N {head_bytes} "$2"); }}
 head_of log "$wal"/*.wal
+head_of usual_log "$dir"/member/wal/*.wal
 head_of new_log "$dir"/member.new/wal/*.wal
 [ ! -s "$dir/member/snap/db" ] || echo database
 for each in "$dir"/member/snap/*.snap; do [ ! -e "$each" ] || echo snapshot; done
 [ -s "$dir/member/snap/db" ] || ! ls -l /proc/[0-9]*/fd 2>/dev/null |
-  grep -q '/member/snap/db (deleted)$' || echo held_open
-[ "$dir" = {configured} ] || [ "$dir" -ef {configured} ] || echo other_directory"""
+  grep -q '/member/snap/db (deleted)$' || echo held_open"""
 FILES: Final = """\
 for each in {files}; do
-  if is_absent "$each"; then echo "missing $each"
+  if is_absent "$each" || {{ [ -f "$each" ] && [ ! -s "$each" ]; }}; then echo "missing $each"
   elif [ -e "$each" ] && ! may -r "$each"; then echo "protected $each"; fi
 done"""
+KEY_PAIR: Final = """\
+if public=$(openssl x509 -pubkey -noout -in {certificate} 2>/dev/null) && may -r {key} &&
+  [ -r {key} ] && [ "$public" != "$(openssl pkey -pubout -passin pass: -in {key} 2>/dev/null)" ]
+then echo wrong_key {key}; fi"""
+COMMAND_LINE: Final = """\
+[ "$(head -c 2 "$program" 2>/dev/null)" = '#!' ] || env -i "$program" --version {arguments} 2>&1 |
+  grep -E '^(flag provided but not|flag needs an|invalid (boolean )?value)' | sed 's/^/bad_flag /'
+"""
+"""etcd parses all flags before it prints its version, and then exits."""
 PROGRAM: Final = """\
 program={program}
 case $program in */*) ;; *) program=$(command -v "$program" || echo "/$program");; esac
@@ -129,9 +141,13 @@ class Questions(NamedTuple):
     """The process that has the member's log open, if `check` does not print it."""
     config_file: str | None = None
     program: str | None = None
+    arguments: tuple[str, ...] = ()
+    """Those that the program is known to get, if it is etcd itself."""
     account: Account | None = None
     files: tuple[str, ...] = ()
     """Those that etcd reads at its start."""
+    key_pairs: tuple[tuple[str, str], ...] = ()
+    """The certificates among them, each with its key."""
     scripts: tuple[str, ...] = ()
     """Those that may run etcd with flags of their own."""
 
@@ -173,13 +189,16 @@ def probe(machine: Machine, asked: Questions, *, with_release: bool) -> str:
     if asked.directory:
         paths = {
             "directory": quote(asked.directory),
-            "log_directory": quote(asked.log_path),
+            "log_directory": quote(asked.log_directory or ""),
             "configured": quote(asked.configured_directory or asked.directory),
         }
         parts.append(STORE.format(**paths, mounts=join(asked.mounts), head_bytes=HEAD_BYTES))
     parts.append(FILES.format(files=join(asked.files)))
+    parts += (KEY_PAIR.format(certificate=quote(a), key=quote(b)) for a, b in asked.key_pairs)
     if asked.program:
         parts.append(PROGRAM.format(program=quote(asked.program)))
+    if asked.program and asked.arguments and with_release:
+        parts.append(COMMAND_LINE.format(arguments=join(asked.arguments)))
     parts.append(f"! {{ {_mentions_force(machine, asked)}; }} || echo mentions_force")
     if with_release and (version := machine.commands.get("version")):
         parts.append(f"said=$( (\n{version}\n) 2>&1) || echo no_version; set -f")

@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import signal
 import time
-from collections.abc import AsyncIterator, Iterable
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 from typing import Final
@@ -62,8 +62,8 @@ class Restarts:
         self._tracker = tracker
         self._fork = fork
 
-    async def restart(self, name: str) -> None:
-        """Return when a member that responds has a new process.
+    async def restart(self, name: str, check_process: Callable[[], Awaitable[None]]) -> None:
+        """Return when a member that responds has a new process, which has passed a check.
 
         Raises:
             ClusterError: a command has failed, or has stopped other members.
@@ -79,11 +79,13 @@ class Restarts:
                 self._supervisor.note_external_start(name)
                 attendant.begin()
                 await attendant.obeyed()
+            await check_process()
         except ClusterError as error:
-            failure, error.hint = error, WRONG_MEMBER
+            failure = error
             await self._tracker.refresh()
         if hit := others.down(or_silent=failure is not None):
-            failure = failure or ClusterError("it was restarted", hint=WRONG_MEMBER)
+            failure = failure or ClusterError("it was restarted")
+            failure.hint = failure.hint or WRONG_MEMBER
             results = await asyncio.gather(*map(self._start_again, hit))
             failure.message += f", but {', '.join(each.name for each in hit)} went down; "
             failure.message += "; ".join(results)
@@ -121,7 +123,7 @@ class Restarts:
             with suppress(WaitTimeout):
                 await supervisor.until(has_left, POLLS_MS if others.down() else NOTICE_MS, "exit")
             if not has_left():
-                raise ClusterError("it still responds after its 'stop' command")
+                raise ClusterError("it still responds after its 'stop' command", hint=WRONG_MEMBER)
             await supervisor.until(has_exited, EXIT_MS, EXIT)
         finally:
             ended.cancel()

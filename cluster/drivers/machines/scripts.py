@@ -20,9 +20,9 @@ RECEIVE: Final = """\
 set -e
 dir={directory}; owner={owner}
 give() {{ [ "${{owner%:*}}" = "$(id -u)" ] || chown "$@"; }}
-[ -d "$dir" ] || (umask 022; mkdir -p "$dir")
-ls -A "$dir" | grep -qvx 'lost+found' || {{ give "$owner" "$dir"; chmod 700 "$dir" || true; }}
+[ -d "$dir" ] || (umask 022; mkdir -p "$(readlink -m "$dir" 2>/dev/null || echo "$dir")")
 cd "$dir"
+ls -A | grep -qvx 'lost+found' || {{ give "$owner" .; chmod 700 . || true; }}
 rm -rf member.part member.new
 mkdir -m 700 member.part
 tar -xzf - -C member.part

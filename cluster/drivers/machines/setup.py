@@ -9,6 +9,7 @@ from __future__ import annotations
 import shlex
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from pathlib import PurePosixPath
 from typing import Final
 
 from conclave.cluster.drivers.last_seen import Seen
@@ -21,6 +22,7 @@ from conclave.node.flags.errors import Refused, UsageError
 from conclave.node.flags.flag import ParsedFlags
 from conclave.node.flags.of_etcd import config_file_of, flags_in, flags_of
 
+TLS_PREFIXES: Final = {"listen-client-urls": "", "listen-peer-urls": "peer-"}
 TLS_FILES: Final = ("cert-file", "key-file", "trusted-ca-file")
 SCRIPT_WORDS: Final = 2
 """A script is the first word of a command, or follows its shell."""
@@ -40,6 +42,8 @@ class Setup:
     arguments: tuple[str, ...] = ()
     forced_by: str | None = None
     is_force_certain: bool = True
+    runs_forced: bool = False
+    """The present process has that flag, whatever the next start declares."""
     defect: str | None = None
     lasting_flags: tuple[str, ...] = ()
     """For `Seen.flags`."""
@@ -64,6 +68,7 @@ def setup_of(
         mounts=tuple(filter(None, (seen.mount, seen.log_mount))) if seen else (),
         pid=_pid(answers, ids),
         program=_program(owner),
+        arguments=_own_arguments(declared) if is_direct and declared else (),
         account=owner.account if owner else None,
         scripts=() if is_declared else _scripts(machine, declared),
     )
@@ -72,6 +77,7 @@ def setup_of(
         is_declared=is_declared,
         is_prepared=declared is not None and declared.is_prepared,
         defect=declared.defect if declared else None,
+        runs_forced=process is not None and _has_force(process),
     )
     if launch is not None:
         try:
@@ -99,6 +105,19 @@ def _program(launch: Launch | None) -> str | None:
     if launch is None or launch.program is None or launch.mounts is not None:
         return None
     return launch.outside(launch.program) if "/" in launch.program else launch.program
+
+
+def _own_arguments(launch: Launch) -> tuple[str, ...]:
+    """A program of another name might ignore `--version`, and start the member."""
+    is_etcd = PurePosixPath(launch.program or "").name == "etcd"
+    return tuple(each for each in launch.arguments if is_etcd and "-version=" not in each)
+
+
+def _has_force(launch: Launch) -> bool:
+    with suppress(Refused, UsageError):
+        if config_file_of(launch.arguments, launch.variables) is None:
+            return flags_of(launch.arguments, launch.variables).switch("force-new-cluster")
+    return False
 
 
 def _scripts(machine: Machine, declared: Launch | None) -> tuple[str, ...]:
@@ -139,13 +158,25 @@ def _with_paths(setup: Setup, launch: Launch, flags: ParsedFlags, origin: str) -
     directory = launch.outside(named) if named else None
     log_directory = launch.outside(log_named) if log_named else None
     is_forced = flags.switch("force-new-cluster")
+    files = {name: launch.outside(path) for name, path in _tls_files(flags).items()}
     lasting = {"data-dir": directory, "wal-dir": log_directory, "force-new-cluster": is_forced}
     questions = setup.questions._replace(
         directory=setup.questions.directory or directory,
         configured_directory=directory,
         log_directory=log_directory,
-        files=(*setup.questions.files, *filter(None, map(launch.outside, _tls_files(flags)))),
+        files=(*setup.questions.files, *filter(None, files.values())),
+        key_pairs=tuple(
+            (certificate, key)
+            for prefix in TLS_PREFIXES.values()
+            if (certificate := files.get(f"{prefix}cert-file"))
+            if (key := files.get(f"{prefix}key-file"))
+        ),
     )
+    # A container loses what it writes beside its volumes, and `data_dir` would stay unused.
+    beside = (path for path in (named, log_named) if path and not launch.outside(path))
+    stray = next((path for path in beside if "$" not in path), None)
+    if stray and setup.is_declared and launch.mounts and setup.questions.directory:
+        setup = replace(setup, defect=f"its directory {stray} is on no volume of its machine")
     return replace(
         setup,
         questions=questions,
@@ -155,11 +186,11 @@ def _with_paths(setup: Setup, launch: Launch, flags: ParsedFlags, origin: str) -
     )
 
 
-def _tls_files(flags: ParsedFlags) -> list[str]:
-    """etcd reads them only for a listener with TLS."""
-    prefixes = {"listen-client-urls": "", "listen-peer-urls": "peer-"}
-    secure = [prefix for urls, prefix in prefixes.items() if "https://" in flags.text(urls)]
-    return [path for prefix in secure for each in TLS_FILES if (path := flags.text(prefix + each))]
+def _tls_files(flags: ParsedFlags) -> dict[str, str]:
+    """By the names of their flags. etcd reads them only for a listener with TLS."""
+    secure = [prefix for urls, prefix in TLS_PREFIXES.items() if "https://" in flags.text(urls)]
+    names = (prefix + each for prefix in secure for each in TLS_FILES)
+    return {name: flags.text(name) for name in names if flags.text(name)}
 
 
 def _with_scripts(setup: Setup, machine: Machine, answers: Answers, seen: Seen | None) -> Setup:

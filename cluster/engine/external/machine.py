@@ -19,6 +19,8 @@ variables and flags."""
 ENVIRONMENT_FILES: Final = "conclave: environment files"
 UNREADABLE: Final = "conclave: unreadable"
 """Lines in the settings of a unit: before its files, and instead of one of them."""
+TWIN: Final = "# conclave: twin "
+"""In the settings of a static pod, before the path of another manifest for the same member."""
 
 
 class Machine(msgspec.Struct, frozen=True, kw_only=True):

@@ -174,6 +174,9 @@ class View:
             cluster = self.monitor.cluster
             can_restore = cluster.allows_maintenance and bool(cluster.target_file)
             hint = data_loss_hint(self._name, can_restore=can_restore)
+            for name, (member, _) in self.seen.items():
+                if self.monitor.history.has_seceded(member.id):
+                    hint += f"; or keep the others' data: stop {name}, start them, and replace it"
             return [{"member": None, "code": "history-changed", "text": text, "hint": hint}]
         if self.is_history_in_doubt:
             text = "the members have not yet shown that they continue the cluster's history"

@@ -9,9 +9,11 @@ external etcd must be one that can be undone.
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable, Collection
 from contextlib import suppress
 from dataclasses import replace
+from typing import Final
 
 from conclave.cluster.management.caller import caller_has_left
 from conclave.cluster.management.members.driver import Driver
@@ -24,6 +26,8 @@ from conclave.cluster.model.errors import ClusterError, Unsafe, WaitTimeout
 from conclave.cluster.model.state import State
 from conclave.cluster.supervisor.status import recovery_hint
 from conclave.cluster.supervisor.supervisor import Supervisor
+
+REVIEW_S: Final = 5.0
 
 
 class Gate:
@@ -49,6 +53,15 @@ class Gate:
         found = await self._driver.inspect(name)
         self._supervisor.note_inspection(name, found)
         return found
+
+    async def review(self) -> None:
+        """Inspect the members again whose hints rest on an inspection. A person may have followed
+        those hints. A machine that is slow or silent keeps its last result."""
+        nodes = self._supervisor.nodes
+        names = [each.name for each in nodes if each.inspection and not each.inspection.error]
+        with suppress(TimeoutError):
+            async with asyncio.timeout(REVIEW_S):
+                await asyncio.gather(*map(self.inspect, names), return_exceptions=True)
 
     # Starts.
 

@@ -18,6 +18,8 @@ from conclave.tools.drill.target.survey import LiveMember, access_to, folder_of,
 from conclave.tools.scenario.plan.variable import variables_in
 from conclave.tools.scenario.secret.hiding import hide_variables
 
+BEFORE_START = "only if it has its store, and no --force-new-cluster"
+
 
 def final_state(target: Target, before: Sequence[LiveMember]) -> TargetState:
     """Delete the keys of the drill's code, and look at all members.
@@ -86,11 +88,13 @@ def _left_keys(before: Sequence[LiveMember], after: Sequence[LiveMember]) -> set
 
 
 def _undo_commands(target: Target, name: str) -> Iterator[str]:
-    """Yield all commands that undo a fault. None of them harms a member without that fault."""
+    """Yield all commands that undo a fault. None of them harms a member without that fault,
+    except for a start that the gate would refuse."""
     commands, via = commands_of(target, name), target.members[name].via
     for action in ("start", "resume", "restore"):
         if (text := commands.get(action, ":")) not in (":", "true"):
-            yield text if via == LOCAL else f"{via} {shlex.quote(text)}"
+            line = text if via == LOCAL else f"{via} {shlex.quote(text)}"
+            yield f"{line}  # {BEFORE_START}" if action == "start" else line
 
 
 def etcdctl(target: Target, command: str) -> str:

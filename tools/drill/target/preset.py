@@ -21,7 +21,7 @@ from shlex import quote
 from typing import Any, Final, NamedTuple
 
 from conclave.cluster.diagnosis.steps.etcd_crash import CRASH_LINES
-from conclave.cluster.engine.external.machine import ENVIRONMENT_FILES, UNREADABLE, Form
+from conclave.cluster.engine.external.machine import ENVIRONMENT_FILES, TWIN, UNREADABLE, Form
 from conclave.cluster.services.container import ENGINES, REFERENCE, Container, commands_of
 
 OF_PROCESS: Final[tuple[str, ...]] = ("kill", "stop", "start", "pause", "resume")
@@ -40,16 +40,18 @@ UNIT_PROPERTIES: Final = (
     "BindReadOnlyPaths"
 )
 UNIT_SETTINGS: Final = """\
+systemctl show-environment | grep '^ETCD_'
 systemctl show --property={properties} {name}
 files=$(systemctl show --property=EnvironmentFiles {name})
-echo "$files" | while IFS='= ' read -r _ file _ optional; do
+echo "$files" | while IFS='= ' read -r _ pattern _ optional; do for file in $pattern; do
   [ "$optional" != 'no)' ] || [ -e "$file" ] || [ ! -x "${{file%/*}}/" ] ||
-    echo "MissingEnvironmentFile=$file"; done
+    echo "MissingEnvironmentFile=$file"; done; done
 echo '{files_line}'
-echo "$files" | while IFS='= ' read -r _ file _; do
+echo "$files" | while IFS='= ' read -r _ pattern _; do for file in $pattern; do
   if [ -r "$file" ]; then cat "$file"; echo
-  elif [ -e "$file" ] || {{ [ -e "${{file%/*}}" ] && [ ! -x "${{file%/*}}" ]; }}; then
-    echo '{unreadable_line}'; fi; done"""
+  elif [ -e "$file" ] || {{ [ -e "${{file%/*}}" ] && [ ! -r "${{file%/*}}" ]; }}; then
+    echo '{unreadable_line}'; fi; done; done"""
+"""The variables of systemd itself come first. The name of a file may be a pattern."""
 LASTING_VOLUMES: Final = frozenset({"persistentVolumeClaim", "hostPath", "nfs"})
 """Kinds of volumes that outlive their pod."""
 
@@ -147,8 +149,13 @@ def static_pod_preset(manifest: str) -> Preset:
     path = PurePosixPath(manifest)
     active, stopped = quote(manifest), quote(str(path.with_name(f".{path.name}.stopped")))
     settings = f"grep -hsv '^ *#' {active} {stopped}"
+    peer_flag = f"flag=$({settings} | grep -o -e '--listen-peer-urls=[^\"'\"'\"' ]*')"
+    twins = (
+        f'{peer_flag} && grep -lswF -e "$flag" {quote(str(path.parent))}/* | grep -vxF {active} | '
+        f"sed 's/^/{TWIN}/'"
+    )
     check = (
-        f"flag=$({settings} | grep -o -e '--listen-peer-urls=[^\"'\"'\"' ]*') || exit 255\n"
+        f"{peer_flag} || exit 255\n"
         'found=$(grep -lszxF -e"$flag" /proc/[0-9]*/cmdline | cut -d / -f 3 | head -n 1)\n'
         '[ -n "$found" ] && echo "$found"'
     )
@@ -164,7 +171,7 @@ def static_pod_preset(manifest: str) -> Preset:
         commands,
         rights=f"test -w {quote(str(path.parent))} || {{ echo cannot move {active}; false; }}",
         logs=f'tail -n {CRASH_LINES} "{newest}"',
-        settings=f"cat {active} || cat {stopped}",
+        settings=f"cat {active} || cat {stopped}; echo; {twins}",
         form="static-pod",
         version=f"{settings} | grep -o 'image: .*' | grep -o ':v*3[.][0-9.]*'; true",
     )

@@ -18,6 +18,7 @@ from conclave.cluster.engine.external.machine import ENVIRONMENT_FILES, Machine
 from conclave.cluster.engine.stores.etcd_log import write_seed
 from conclave.cluster.members.may_start import loss_of, may_start
 from conclave.cluster.members.member import Member
+from conclave.tools.drill.target.preset import static_pod_preset, unit_preset
 
 IDS = 7, 8
 AS_ROOT = pytest.mark.skipif(os.getuid() != 0, reason="needs root")
@@ -97,9 +98,11 @@ TLS = "--listen-peer-urls=https://a:2380 --peer-cert-file=HERE/peer.crt"
         (unit(DATA, files="# ETCD_FORCE_NEW_CLUSTER=true"), None),
         (unit(DATA, "Environment=ETCD_FORCE_NEW_CLUSTER=true", "ETCD_FORCE_NEW_CLUSTER=0"), None),
         (unit(DATA, files="ETCD_DATA_DIR=/else"), "conflicting environment variable"),
+        (unit(DATA, "ETCD_FORCE_NEW_CLUSTER=true"), FORCED),
+        (unit(DATA, files="ETCD_SNAPSHOT_COUNT=10000 # tuned"), "invalid value"),
         (unit(""), "has the data directory /default.etcd"),
         (unit("--data-dir=data", "WorkingDirectory=HERE"), None),
-        (unit(f"{DATA} --wal-dir=HERE/wal"), "wal has no log"),
+        (unit(f"{DATA} --wal-dir=HERE/wal"), "may be in another directory"),
         (unit(DATA, "LoadState=masked"), "its unit is masked"),
         (unit(DATA, "User=no-such-account"), "does not exist"),
         (unit(f"{DATA} {TLS}"), "peer.crt is missing"),
@@ -113,6 +116,8 @@ TLS = "--listen-peer-urls=https://a:2380 --peer-cert-file=HERE/peer.crt"
         (static_pod("etcd", INSIDE, args=[FORCED]), f"its manifest has {FORCED}"),
         (static_pod("etcd", env=[{"name": "ETCD_FORCE_NEW_CLUSTER", "value": "true"}]), FORCED),
         (static_pod("sh", "-c", f"exec etcd {INSIDE} {FORCED}"), FORCED),
+        (static_pod("etcd", "--data-dir=/restored"), "/restored is on no volume"),
+        (static_pod("etcd", INSIDE, "--quota-backend-bytes=8G"), "invalid value"),
         (("static-pod", "spec: ["), "not a valid pod"),
         (("command", f"{DATA} # {FORCED}"), None),
         (("command", "ETCD_FORCE_NEW_CLUSTER=true etcd"), FORCED),
@@ -160,6 +165,45 @@ def test_store_that_its_account_may_not_use_is_refused():
         assert "nobody may not write to" in host.refusal(*settings, with_new_store=True)
         shutil.rmtree(host.data / "member")
         assert host.refusal(*settings, with_new_store=True) is None
+
+
+def test_presets_read_patterns_of_files_and_a_second_manifest(host, monkeypatch):
+    (host.folder / "a.env").write_text("ETCD_FORCE_NEW_CLUSTER=true")
+    shown = f"{unit(DATA)[1].splitlines()[0]}\nEnvironmentFiles=HERE/*.env (ignore_errors=yes)"
+    (systemctl := host.folder / "systemctl").write_text(f"#!/bin/sh\necho '{host.filled(shown)}'")
+    systemctl.chmod(0o755)
+    monkeypatch.setenv("PATH", f"{host.folder}:{os.environ['PATH']}")
+    assert FORCED in host.refusal("unit", subprocess.getoutput(unit_preset("etcd").settings))
+
+    _, pod = static_pod("etcd", INSIDE, "--listen-peer-urls=http://a:2380")
+    (manifest := host.folder / "etcd.yaml").write_text(host.filled(pod))
+    settings = static_pod_preset(str(manifest)).settings
+    assert host.refusal("static-pod", subprocess.getoutput(settings)) is None
+    (host.folder / "settings").unlink()
+    shutil.copy(manifest, f"{manifest}.bak")
+    assert "may run" in host.refusal("static-pod", subprocess.getoutput(settings))
+
+
+@pytest.mark.skipif(not shutil.which("openssl"), reason="needs openssl")
+def test_key_of_another_certificate_is_refused(host):
+    for name in ("peer", "other"):
+        words = f"req -x509 -newkey ed25519 -nodes -subj /CN=a -keyout {name}.key -out {name}.crt"
+        subprocess.run(["openssl", *words.split()], cwd=host.folder, check=True)
+
+    assert host.refusal(*unit(f"{DATA} {TLS} --peer-key-file=HERE/peer.key")) is None
+    assert "not the key" in host.refusal(*unit(f"{DATA} {TLS} --peer-key-file=HERE/other.key"))
+
+
+def test_new_store_follows_a_link_to_a_new_disk(host):
+    (host.folder / "disk/lost+found").mkdir(parents=True)
+    shutil.rmtree(host.data)
+    host.data.symlink_to(host.folder / "disk/etcd")
+    assert host.refusal(with_new_store=True) is None
+
+    write_seed(seed := host.folder / "seed", *IDS)
+    asyncio.run(host.inspector().control.send(seed, f"{os.getuid()}:{os.getgid()}"))
+
+    assert (host.folder / "disk/etcd/member.new").is_dir()
 
 
 def test_script_is_searched_for_the_flag(host):
