@@ -32,6 +32,7 @@ def test_member_is_started_and_replaced_after_a_plan(etcd, home):
     refused = home("start", "a", "--yes")
     assert "the data of a is gone" in refused.stderr
     assert "conclave replace a" in refused.stderr
+    assert "the data of a is gone" in home("restart", "all", "--rolling").stderr
     assert f"member remove {ids['a']:x}" in home.done("replace", "a", "--dry-run")
     assert (etcd.member_ids(), etcd.data_dir("a").exists()) == (ids, False)
 
