@@ -159,8 +159,8 @@ class MachineDriver(Driver):
             if member.name != name and member.responds and history.has_seceded(member.id):
                 return Conflict(
                     f"{name} would be evicted again: {member.name} runs as a forced cluster",
-                    hint=f"stop {member.name} on its machine, remove its --force-new-cluster, "
-                    "then run the command again",
+                    hint=f"stop {member.name} on its machine, remove force-new-cluster from its "
+                    "configuration, then run the command again",
                 )
         return None
 
