@@ -48,6 +48,19 @@ class BackupState(TypedDict):
     """When the cluster had this state, RFC 3339 UTC; null = unknown."""
 
 
+class Candidate(TypedDict):
+    """A state that can be restored instead of one that was refused. Give its `revision` and its
+    `history` in place of `at`, `revision` and `history`."""
+
+    revision: int
+    history: str | None
+    """null = the revision suffices."""
+    source: str | None
+    """The backups that have it, if the request has named none; null = the source stays."""
+    text: str
+    """How it relates to the request, such as `the last state before the gap, of 14:05:30`."""
+
+
 class Seeded(TypedDict):
     """The data with which `up --from-snapshot` has created a cluster."""
 

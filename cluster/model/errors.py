@@ -58,6 +58,13 @@ class Outdated(BadRequest):
     """The supervisor lacks a command or a parameter, as after an upgrade without a restart."""
 
 
+class NotExact(BadRequest):
+    """The state that was asked for is not known exactly, so nothing was changed; data:
+    `candidates`, the nearest states that are."""
+
+    code = "not-exact"
+
+
 class NotRunning(ClusterError):
     """No supervisor is running for this cluster."""
 

@@ -48,6 +48,8 @@ class Wanted(NamedTuple):
     revision: int | None = None
     identity: str | None = None
     skip_hash_check: bool = False
+    history: str | None = None
+    """The ID of one history in the backups."""
 
     @property
     def is_file(self) -> bool:
