@@ -117,7 +117,7 @@ class Shelf:
                 break
             except FileNotFoundError:
                 listed = self.changes(file.recording, again=True)
-                if not (longer := [e for e in listed if e.number == file.number and e > file]):
+                if not (longer := [e for e in listed if e.covers(file) and e != file]):
                     raise
                 file = longer[-1]
         else:

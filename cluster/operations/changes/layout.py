@@ -1,10 +1,10 @@
 """The files of a recording. Pure.
 
-    changes/RECORDING/NUMBER-AFTER-LAST-TIME-CHECKSUM.gz[.age]
+    changes/RECORDING/NUMBER-AFTER-LAST-TIME-nBATCHES-sSKEW-CHECKSUM.gz[.age]
 
 A file has the revisions above AFTER, up to LAST. So a list of names tells what can be restored,
-also without the key. Each `Batch` is one gzip member, with MessagePack in it. While a file is
-small, a longer one with the same NUMBER replaces it.
+also without the key. Each `Batch` is one gzip member, with MessagePack in it. The batches are
+numbered, and a file has the BATCHES up to NUMBER. A file replaces those whose batches it has.
 """
 
 from __future__ import annotations
@@ -24,7 +24,11 @@ from conclave.cluster.operations.destination import encryption
 FOLDER: Final = "changes"
 RECORDING: Final = re.compile(r"[\w.-]+-[0-9a-f]{6}-\d{8}T\d{6}Z-[0-9a-f]{6}", re.ASCII)
 """The cluster, its writer, the time at which the recording began, and random digits."""
-NAME: Final = re.compile(r"(\d+)-(\d+)-(\d+)-(\d{8}T\d{6}\.\d{3})Z-([0-9a-f]{16})\.gz(\.age)?")
+NAME: Final = re.compile(
+    r"(?P<number>\d+)-(?P<after>\d+)-(?P<last>\d+)-(?P<time>\d{8}T\d{6}\.\d{3}Z)"
+    r"(-n(?P<batches>[1-9]\d*)-s(x|(?P<skew>0|-?[1-9]\d*)))?"
+    r"-(?P<checksum>[0-9a-f]{16})\.gz(?P<age>\.age)?"
+)
 AUTH_BUCKETS: Final = (b"auth", b"authRoles", b"authUsers")
 MARK_MS: Final = 50
 """Time between two reads of a busy watch, and so the precision of `Batch.marks`."""
@@ -90,6 +94,7 @@ class ChangeFile(NamedTuple):
     """The facts in the name of a file. Files sort in the order of their writing."""
 
     number: int
+    """That of its last batch. Use `follows` to find out whether a file is missing."""
     last: int
     time_ms: int
     """That of its last batch."""
@@ -99,14 +104,36 @@ class ChangeFile(NamedTuple):
     is_encrypted: bool
     recording: str
     size_bytes: int
+    batches: int = 1
+    skew_ms: int | None = None
+    """The setting of the wall clock under which the times are known, from the batch before the
+    file to its last one. None = they are not known exactly."""
+    has_times: bool = True
+    """False = the name has neither BATCHES nor SKEW. Such a file counts as one batch."""
+
+    @property
+    def first_number(self) -> int:
+        """The number of its first batch."""
+        return self.number - self.batches + 1
+
+    def follows(self, previous: ChangeFile) -> bool:
+        """Whether no batch is missing between an earlier file and this one."""
+        return self.first_number <= previous.number + 1
+
+    def covers(self, other: ChangeFile) -> bool:
+        """Whether it has all batches of another file."""
+        return self.first_number <= other.first_number and other.number <= self.number
 
     @property
     def name(self) -> str:
         """Relative to the destination."""
         seconds, ms = divmod(self.time_ms, 1000)
         time = f"{datetime.fromtimestamp(seconds, UTC):%Y%m%dT%H%M%S}.{ms:03}Z"
-        stem = f"{self.number:08}-{self.after}-{self.last}-{time}-{self.checksum}"
-        return f"{FOLDER}/{self.recording}/{stem}.gz{encryption.SUFFIX * self.is_encrypted}"
+        stem = f"{self.number:08}-{self.after}-{self.last}-{time}"
+        if self.has_times:
+            stem += f"-n{self.batches}-s{'x' if self.skew_ms is None else self.skew_ms}"
+        suffix = encryption.SUFFIX if self.is_encrypted else ""
+        return f"{FOLDER}/{self.recording}/{stem}-{self.checksum}.gz{suffix}"
 
 
 def recording_prefix(cluster: str, writer: str) -> str:
@@ -124,27 +151,43 @@ def files_named(recording: str, sizes: Mapping[str, int]) -> list[ChangeFile]:
     found = []
     for name, size in sizes.items():
         if parts := NAME.fullmatch(name):
-            number, after, last = map(int, parts.group(1, 2, 3))
             try:
-                time_ms = round(datetime.fromisoformat(f"{parts[4]}Z").timestamp() * 1e3)
+                time_ms = round(datetime.fromisoformat(parts["time"]).timestamp() * 1e3)
             except ValueError:
                 continue
             found.append(
-                ChangeFile(number, last, time_ms, after, parts[5], bool(parts[6]), recording, size)
+                ChangeFile(
+                    number=int(parts["number"]),
+                    last=int(parts["last"]),
+                    time_ms=time_ms,
+                    after=int(parts["after"]),
+                    checksum=parts["checksum"],
+                    is_encrypted=bool(parts["age"]),
+                    recording=recording,
+                    size_bytes=size,
+                    batches=int(parts["batches"] or 1),
+                    skew_ms=int(parts["skew"]) if parts["skew"] else None,
+                    has_times=bool(parts["batches"]),
+                )
             )
-    return sorted(found)
+    return sorted(found, key=lambda each: (each.number, each.last, each.batches, each.time_ms))
 
 
 def current(files: Iterable[ChangeFile]) -> list[ChangeFile]:
     """Leave out the files that a longer one has replaced. They must be in order."""
-    return list({each.number: each for each in files}.values())
+    found: list[ChangeFile] = []
+    for each in files:
+        while found and each.covers(found[-1]):
+            found.pop()
+        found.append(each)
+    return found
 
 
 def following(files: Iterable[ChangeFile], revision: int) -> list[ChangeFile]:
     """The `current` files that continue a snapshot of a revision, up to the first missing one."""
     found: list[ChangeFile] = []
     for each in files:
-        if found and each.number != found[-1].number + 1:
+        if found and not each.follows(found[-1]):
             break
         if found or each.last >= revision:
             if each.after > revision:

@@ -44,6 +44,8 @@ class Piece(NamedTuple):
     """Without its `number`."""
     complete_before_s: float
     """The earlier pieces have all changes up to this time."""
+    skew_ms: int | None = None
+    """As `ChangeFile.skew_ms`. Pieces with different values never share a file."""
 
 
 class Writer:
@@ -141,6 +143,8 @@ class Writer:
                 self._changed.wait(wait_s)
             pieces, size = list[Piece](), 0
             for each in self._waiting:
+                if pieces and each.skew_ms != pieces[0].skew_ms:
+                    break
                 pieces.append(each)
                 if (size := size + len(each.content)) > FILE_BYTES:
                     break
@@ -148,21 +152,24 @@ class Writer:
 
     def _write(self, pieces: list[Piece]) -> None:
         saved, end = self.saved, pieces[-1].end
+        if self._growing and self._growing[0].skew_ms != pieces[0].skew_ms:
+            self._growing = None
         previous, start = self._growing or (None, b"")
         content = stored = start + b"".join(each.content for each in pieces)
         if saved.encrypt_to:
             encryption.encrypt(BytesIO(content), encrypted := BytesIO(), saved.encrypt_to)
             stored = encrypted.getvalue()
         file = ChangeFile(
-            number=previous.number if previous else saved.number + 1,
+            number=saved.number + len(pieces),
             after=previous.after if previous else saved.revision,
             last=end.revision,
-            # It orders the files with one number, so it grows even if the clock is set back.
-            time_ms=max(pieces[-1].time_ms, previous.time_ms + 1 if previous else 0),
+            time_ms=pieces[-1].time_ms,
             checksum=checksum_of(stored),
             is_encrypted=bool(saved.encrypt_to),
             recording=saved.recording,
             size_bytes=len(stored),
+            batches=len(pieces) + (previous.batches if previous else 0),
+            skew_ms=pieces[0].skew_ms,
         )
         self._prepare(len(stored))
         self._destination.write(file.name, stored)

@@ -238,7 +238,7 @@ class _Check:
         """Files are deleted from the beginning, up to a snapshot. Any other file is missed."""
         files, folder = current(self._shelf.changes(recording)), self._folder(recording)
         revisions = [each.label.revision for each in backups if each.label.recording == recording]
-        spans = [(a.last, b.after) for a, b in pairwise(files) if b.number != a.number + 1]
+        spans = [(a.last, b.after) for a, b in pairwise(files) if not b.follows(a)]
         if files and (earlier := [each for each in revisions if each < files[0].after]):
             first = files[0]
             if not any(first.after <= each <= first.last for each in revisions):
