@@ -93,14 +93,12 @@ class Operations:
         began_s, cluster = time.monotonic(), self._find()
         status = cluster if isinstance(cluster, dict) else None
         command = f"conclave snapshot restore - {params.options()} -c {self._client.name}"
-        wanted = Wanted(
-            params.path, params.at, params.revision, params.identity, params.skip_hash_check
-        )
+        wanted = Wanted.of(params.path, params)
         state = None
         if not stream and wanted.needs_building:
             built, state = self._state(cluster, partial(build, wanted))
             path = _printable(state.facts["path"])
-            params = replace(params, copy=built, path=path, at=None, revision=None)
+            params = replace(params, copy=built, path=path, at=None, revision=None, history=None)
         elif copy := self._copy_for(cluster, stream or params.path, command):
             params = replace(params, copy=copy, path="stdin" if stream else _printable(params.path))
         if not isinstance(cluster, dict) and (done := cluster.restore(params)):

@@ -215,7 +215,7 @@ def check_snapshot(
     from conclave.cluster.operations.backups.read import status, status_of
     from conclave.cluster.operations.backups.state import Wanted
 
-    if stream or not Wanted(params.path, params.at, params.revision).needs_building:
+    if stream or not Wanted.of(params.path, params).needs_building:
         return status(stream or Path(params.path))
     state = _state(access, cluster, params.path, params, Path(gettempdir()))
     return {**status_of(state.snapshot, state.warnings), "backup": state.facts}
@@ -226,8 +226,7 @@ def _state(
 ) -> State:
     from conclave.cluster.operations.backups.state import Wanted, build
 
-    wanted = Wanted(source, params.at, params.revision, params.identity)
-    return build(wanted, *_cluster_of(access, cluster), directory)
+    return build(Wanted.of(source, params), *_cluster_of(access, cluster), directory)
 
 
 def _cluster_of(access: Access, name: str) -> tuple[str, Path | None]:

@@ -42,6 +42,8 @@ class OnState(Params, frozen=True):
     """The state at this time: RFC 3339, or a duration such as `10m` for ten minutes ago."""
     revision: Revision | None = None
     """The state at this revision."""
+    history: str | None = None
+    """The ID of one history in the backups, as `snapshot.list` has it. Alone, its newest state."""
     identity: str | None = None
     """The absolute path of the file with the private key, for encrypted backups."""
 
@@ -64,8 +66,8 @@ def _check_location(params: Params, name: str, *, accepts_latest: bool = True) -
 
 class SaveSnapshot(OnState, frozen=True, kw_only=True):
     """Save a snapshot of the most current node, as `conclave snapshot save` does. With `source`,
-    `at` or `revision`, it is a state from the scheduled backups instead. The save goes on if the
-    client disconnects."""
+    `at`, `revision` or `history`, it is a state from the scheduled backups instead. The save goes
+    on if the client disconnects."""
 
     path: str
     """An absolute path, as the supervisor sees it."""
@@ -83,7 +85,7 @@ class SaveSnapshot(OnState, frozen=True, kw_only=True):
     @property
     def from_backups(self) -> bool:
         """Whether no member is asked."""
-        return (self.source, self.at, self.revision) != (None, None, None)
+        return (self.source, self.at, self.revision, self.history) != (None, None, None, None)
 
 
 class CheckSnapshot(OnState, frozen=True, kw_only=True):
@@ -183,6 +185,8 @@ class FromSource(Params, frozen=True):
     snapshot: str | None = None
     """As they are in a snapshot or in scheduled backups, which `path` of `snapshot.restore` would
     name. Without it, the cluster's backups are read if its history is compacted."""
+    history: str | None = None
+    """As they are in this history of the backups. `snapshot` is then `latest` by default."""
     identity: str | None = None
     """The absolute path of the file with the private key, for encrypted backups."""
     skip_hash_check: bool = False
@@ -191,6 +195,8 @@ class FromSource(Params, frozen=True):
     def __post_init__(self) -> None:
         _check_absolute(self, "identity")
         _check_location(self, "snapshot")
+        if self.history is not None and self.snapshot is None:
+            msgspec.structs.force_setattr(self, "snapshot", LATEST)
 
     def check_source(self, *, is_required: bool = True) -> None:
         """Raise `BadRequest` unless the parameters name one state."""

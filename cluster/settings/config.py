@@ -88,10 +88,12 @@ NODES_MAX = 16
 """A node's status page has this many slots. It is also more than one host can use."""
 ANY_PORTS = -1
 """Value of `port_base`: any free block, whatever ports the cluster had before."""
+OF_SEED_STATE = ("seed_at", "seed_revision", "seed_history")
+"""The fields that choose a state in the source of `--from-snapshot`."""
 OF_THE_DATA = frozenset(
     {"name", "nodes", "engine", "target", "directory", "ephemeral", "unsafe_no_fsync"}
     | {"first_leader", "seed_path", "seed_digest", "seed_identity"}
-    | {"keep_revisions", "skip_hash_check"}
+    | {*OF_SEED_STATE, "keep_revisions", "skip_hash_check"}
 )
 """The fields that say which data a cluster has, and where. A failed start does not undo them."""
 OF_BACKUPS = ("backup_every_ms", "backup_keep", "backup_to", "backup_lag_ms", "backup_encrypt_to")
@@ -151,6 +153,12 @@ class ClusterConfig(ClusterLimits):
     backups; "" = start with an empty keyspace."""
     seed_digest: str = ""
     """SHA-256 of that file, stored when the cluster is created."""
+    seed_at: str | None = None
+    """Start with the state of those backups at this time, instead of the newest."""
+    seed_revision: int | None = None
+    """Start with their state at this revision."""
+    seed_history: str | None = None
+    """The ID of one history in those backups."""
     seed_identity: str = ""
     """The file with the private key, if that snapshot is encrypted."""
     keep_revisions: bool = False

@@ -71,7 +71,8 @@ class ClusterLimits(EtcdSettings):
 
 
 def check_types(settings: DataclassInstance) -> None:
-    """Check each field against the type of its default. A path becomes text.
+    """Check each field against the type of its default, or if that is None, against its
+    annotation. A path becomes text.
 
     Raises:
         BadRequest: a value has another type.
@@ -80,6 +81,10 @@ def check_types(settings: DataclassInstance) -> None:
         value, kind = getattr(settings, field.name), type(field.default)
         if kind is str and isinstance(value, os.PathLike):
             object.__setattr__(settings, field.name, os.fspath(value))
+        elif field.default is None:
+            name = str(field.type).removesuffix(" | None")
+            is_valid = value is None or type(value).__name__ == name
+            require(is_valid, f"{field.name} must be of type {name}, not {value!r}")
         else:
             require(
                 type(value) is kind, f"{field.name} must be of type {kind.__name__}, not {value!r}"

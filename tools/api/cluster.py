@@ -507,6 +507,7 @@ class Cluster(Nodes):
         source: str | os.PathLike[str] | None = None,
         at: str | None = None,
         revision: int | None = None,
+        history: str | None = None,
         identity: str | os.PathLike[str] | None = None,
     ) -> SavedSnapshot:
         """Save a backup in etcd's format, as `conclave snapshot save`.
@@ -514,13 +515,15 @@ class Cluster(Nodes):
         Returns its `revision`, `keys`, `sha256` and `warnings`. A previous file that it does not
         supersede is kept under another name. With `compress`, the file has gzip's format.
 
-        With `source`, `at` or `revision`, it has a state from the scheduled backups, which they
-        name as for `restore_snapshot`.
+        With `source`, `at`, `revision` or `history`, it has a state from the scheduled backups,
+        which they name as for `restore_snapshot`.
 
         Raises:
             Degraded: there is no quorum. The file is written, and `data` has the result.
         """
-        state = _state(at, revision, identity) | ({"source": _backup(source)} if source else {})
+        state = _state(at, revision, history, identity) | (
+            {"source": _backup(source)} if source else {}
+        )
         return self.client.save_snapshot(_absolute(path), compress=compress, **state)
 
     def snapshots(self, directory: str | os.PathLike[str] | None = None) -> list[ListedSnapshot]:
@@ -546,14 +549,22 @@ class Cluster(Nodes):
         return self.client.verify_snapshots(_directory(directory), key)
 
     def snapshot_status(
-        self, path: str | os.PathLike[str], *, identity: str | os.PathLike[str] | None = None
+        self,
+        path: str | os.PathLike[str],
+        *,
+        at: str | None = None,
+        revision: int | None = None,
+        history: str | None = None,
+        identity: str | os.PathLike[str] | None = None,
     ) -> SnapshotStatus:
         """Check a backup, as `conclave snapshot status`. Returns its `revision` and `keys`.
+
+        The arguments are as for `restore_snapshot`.
 
         Raises:
             BadRequest: it is damaged, or not a snapshot.
         """
-        return self.client.snapshot_status(_backup(path), **_state(None, None, identity))
+        return self.client.snapshot_status(_backup(path), **_state(at, revision, history, identity))
 
     def restore_snapshot(
         self,
@@ -561,6 +572,7 @@ class Cluster(Nodes):
         *,
         at: str | None = None,
         revision: int | None = None,
+        history: str | None = None,
         identity: str | os.PathLike[str] | None = None,
         bump_revision: bool | int = True,
         keep_revisions: bool = False,
@@ -577,6 +589,7 @@ class Cluster(Nodes):
         Args:
             at: the state at this time, such as `"10m"` for ten minutes ago, instead of the newest.
             revision: the state at this revision.
+            history: the ID of one history in the backups, as `backup_periods` has it.
             identity: the file with the private key, for encrypted backups.
             bump_revision: the revision jumps ahead by at least this number, so that watchers list
                 again. `True` passes every revision that clients may have seen.
@@ -587,7 +600,7 @@ class Cluster(Nodes):
         """
         given = {
             "path": _backup(path),
-            **_state(at, revision, identity),
+            **_state(at, revision, history, identity),
             "bump_revision": bump_revision,
             "keep_revisions": keep_revisions,
             "skip_hash_check": skip_hash_check,
@@ -606,13 +619,14 @@ class Cluster(Nodes):
         revision: int | None = None,
         at: str | None = None,
         snapshot: str | os.PathLike[str] | None = None,
+        history: str | None = None,
         identity: str | os.PathLike[str] | None = None,
     ) -> dict[bytes, bytes]:
         """Keys and their values as they were, as `conclave kv get --at` and `--from`.
 
         The arguments are as for `restore_keys`. With `snapshot`, the cluster need not run.
         """
-        given = {**key_params(key), "prefix": prefix, **_state(at, revision, identity)}
+        given = {**key_params(key), "prefix": prefix, **_state(at, revision, history, identity)}
         given["snapshot"] = None if snapshot is None else _backup(snapshot)
         with Operations(self.client) as operations:
             return operations.past_values(parse_params("kv.get", given, ReadKeys))
@@ -628,6 +642,7 @@ class Cluster(Nodes):
         revision: int | None = None,
         at: str | None = None,
         snapshot: str | os.PathLike[str] | None = None,
+        history: str | None = None,
         identity: str | os.PathLike[str] | None = None,
         until: int | None = None,
         delete_extras: bool = False,
@@ -646,6 +661,7 @@ class Cluster(Nodes):
             at: as they were at this time, such as `"10m"` for ten minutes ago.
             snapshot: as they are in a source of `restore_snapshot`. Without it, the scheduled
                 backups are read if the history is compacted.
+            history: the ID of one history in `snapshot`, which is then `"latest"` by default.
             identity: the file with the private key, for encrypted backups.
             until: keep the keys that have changed after this revision.
             delete_extras: delete the keys that were created since.
@@ -661,7 +677,7 @@ class Cluster(Nodes):
             "namespace": namespace,
             "kinds": [kinds] if isinstance(kinds, str) else kinds,
             "etcd_prefix": etcd_prefix,
-            **_state(at, revision, identity),
+            **_state(at, revision, history, identity),
             "snapshot": None if snapshot is None else _backup(snapshot),
             "until": until,
             "delete_extras": delete_extras,
@@ -860,13 +876,17 @@ def _directory(path: str | os.PathLike[str] | None) -> str | None:
 
 
 def _state(
-    at: str | None, revision: int | None, identity: str | os.PathLike[str] | None
+    at: str | None,
+    revision: int | None,
+    history: str | None,
+    identity: str | os.PathLike[str] | None,
 ) -> dict[str, Any]:
     """The parameters that were given. The supervisor may be in another time zone."""
     key = _absolute(identity) if identity else None
     given = {
         "at": with_zone(at) if isinstance(at, str) else at,
         "revision": revision,
+        "history": history,
         "identity": key,
     }
     return {name: value for name, value in given.items() if value is not None}

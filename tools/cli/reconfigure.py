@@ -16,6 +16,7 @@ from conclave.cluster.model.reconfigured import Reconfigured
 from conclave.cluster.settings.config import (
     ANY_PORTS,
     OF_BACKUPS,
+    OF_SEED_STATE,
     ClusterConfig,
     load,
     read_fallback,
@@ -37,7 +38,7 @@ from conclave.tools.terminal.view.colour import Paint
 
 SETTLED = (
     *("directory", "ephemeral", "first_leader", "nodes"),
-    *("seed_digest", "seed_identity", "unsafe_no_fsync"),
+    *("seed_digest", *OF_SEED_STATE, "seed_identity", "unsafe_no_fsync"),
 )
 """Settings that apply only when a cluster is created, and are not compared."""
 GOES_ON = "a change that has begun goes on"

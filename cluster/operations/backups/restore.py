@@ -86,9 +86,7 @@ def restore(site: Site, params: RestoreSnapshot, folder: Path | None) -> Restore
 def _source_of(site: Site, params: RestoreSnapshot) -> tuple[Source, BackupState | None]:
     """The checked data, and the state from scheduled backups that it is."""
     path, data, backup = Path(params.path), site.paths.data, None
-    wanted = Wanted(
-        params.path, params.at, params.revision, params.identity, params.skip_hash_check
-    )
+    wanted = Wanted.of(params.path, params)
     if params.copy:
         source = _read_source(site, Copy(Path(params.copy), params.path), params)
     elif wanted.needs_building:
@@ -141,8 +139,14 @@ def _first_state(wanted: Wanted, cluster: str, data: Path) -> State:
 
 def seed_of(config: ClusterConfig) -> Wanted:
     """The state that `--from-snapshot` names."""
-    identity = config.seed_identity or None
-    return Wanted(config.seed_path, identity=identity, skip_hash_check=config.skip_hash_check)
+    return Wanted(
+        source=config.seed_path,
+        at=config.seed_at,
+        revision=config.seed_revision,
+        history=config.seed_history,
+        identity=config.seed_identity or None,
+        skip_hash_check=config.skip_hash_check,
+    )
 
 
 def _read_source(site: Site, file: Input, params: RestoreSnapshot) -> Source:

@@ -34,6 +34,7 @@ from conclave.cluster.operations.changes.layout import MARK_MS, Batch, current
 from conclave.cluster.operations.changes.replay import REPLAYING, Mismatch, Replay, Until
 from conclave.cluster.operations.destination.encryption import Identity
 from conclave.cluster.operations.destination.interface import destination_at
+from conclave.cluster.operations.params import FromSource, OnState, RestoreSnapshot
 from conclave.node.errors import ConfigError
 from conclave.node.storage.snapshot_copy import AGE
 from conclave.node.storage.snapshot_file import SnapshotFile
@@ -51,6 +52,12 @@ class Wanted(NamedTuple):
     history: str | None = None
     """The ID of one history in the backups."""
 
+    @classmethod
+    def of(cls, source: str, params: OnState | FromSource) -> Wanted:
+        """The state that the parameters of a command choose in a source."""
+        skips = isinstance(params, RestoreSnapshot | FromSource) and params.skip_hash_check
+        return cls(source, params.at, params.revision, params.identity, skips, params.history)
+
     @property
     def is_file(self) -> bool:
         """Whether the source is one snapshot. May raise `BadRequest` for S3."""
@@ -59,7 +66,8 @@ class Wanted(NamedTuple):
     @property
     def needs_building(self) -> bool:
         """False for a file that can be read as it is, and for stores that were set aside."""
-        if self.source == LATEST or is_s3(self.source) or self.at or self.revision:
+        is_chosen = (self.at, self.revision, self.history) != (None, None, None)
+        if self.source == LATEST or is_s3(self.source) or is_chosen:
             return True
         with suppress(OSError):
             if os.path.isdir(self.source):

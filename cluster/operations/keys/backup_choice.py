@@ -30,8 +30,7 @@ from conclave.cluster.settings.config import ClusterPaths
 def named_state(source: FromSource) -> Wanted | None:
     """The state that `snapshot` names; None = it is a file that can be read as it is."""
     assert source.snapshot is not None
-    fields = source.at, source.revision, source.identity, source.skip_hash_check
-    return wanted if (wanted := Wanted(source.snapshot, *fields)).needs_building else None
+    return wanted if (wanted := Wanted.of(source.snapshot, source)).needs_building else None
 
 
 def wanted_by(params: RestoreKeys) -> Wanted | None:
@@ -85,12 +84,12 @@ def state_for(
         return None
     has_backups = bool(catalogue.directory_of(cluster, data))
     if params.at and at is None:
-        wanted = Wanted(LATEST, params.at, None, params.identity)
+        wanted = Wanted.of(LATEST, params)
         return build(wanted, cluster, data, directory) if has_backups else None
     if not history.is_compacted(revision := at["revision"] if at else params.revision or 0):
         return None
     saved = before_compaction.saved_in(ClusterPaths(data, Path()).snapshots)
-    by_revision = Wanted(LATEST, None, revision, params.identity)
+    by_revision = Wanted.of(LATEST, params)._replace(at=None, revision=revision)
     local = before_compaction.leading_to(saved, history.is_compacted)
     try:
         if path := next((each.path for each in local if revision in each.revisions), None):

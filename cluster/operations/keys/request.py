@@ -25,6 +25,8 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
     revision: int = 0
     """The keys return to this revision of the cluster, or of the snapshot; 0 = the snapshot's."""
     snapshot: str = ""
+    history: str | None = None
+    """The ID of one history in `snapshot`."""
     until: int = 0
     """Keys that have changed after this revision of the cluster stay; 0 = the newest."""
     planned_at: int = 0
@@ -70,6 +72,7 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
             words += [] if is_default else ["--etcd-prefix", own.etcd_prefix]
         for name, value in (("from", own.snapshot), ("rev", own.revision), ("until", own.until)):
             words += [f"--{name}", str(value)] if value else []
+        words += ["--history", own.history] if own.snapshot and own.history else []
         words += ["--delete-extras"] if own.delete_extras else []
         words += ["--identity", own.identity] if own.snapshot and own.identity else []
         words += ["--skip-hash-check"] if own.snapshot and own.skip_hash_check else []
@@ -125,6 +128,7 @@ def request_of(params: RestoreKeys, connection: tuple[str, ...] = ()) -> Request
         etcd_prefix=DEFAULT_PREFIX if params.etcd_prefix is None else params.etcd_prefix,
         revision=params.revision or 0,
         snapshot=params.snapshot or "",
+        history=params.history,
         until=params.until or 0,
         planned_at=params.planned_at or 0,
         copy=params.copy or "",

@@ -26,8 +26,9 @@ def read_past(
 ) -> tuple[rpc.RangeResponse, dict[str, Any]]:
     """The response, and the fields that name its source in JSON. A snapshot needs no cluster."""
     check_time(options)
-    if options["endpoints"] and options["snapshot"]:
-        raise BadRequest("--from and --endpoints are mutually exclusive", hint="omit --endpoints")
+    if options["endpoints"] and (options["snapshot"] or options["history"] is not None):
+        flag = "--from" if options["snapshot"] else "--history"
+        raise BadRequest(f"{flag} and --endpoints are mutually exclusive", hint="omit --endpoints")
     given = state_params({**options, "rev": options["rev"] or None})
     given |= {"snapshot": snapshot_param(options), "skip_hash_check": options["skip_hash_check"]}
     source = parse_params("kv get", given, FromSource)

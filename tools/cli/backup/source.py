@@ -26,6 +26,13 @@ identity_option = click.option(
     help="The private key of age, for encrypted backups.",
 )
 
+history_option = click.option(
+    "--history",
+    metavar="ID",
+    help="Choose this history of the backups, which `snapshot ls` lists. Without --at and --rev, "
+    "its newest state.",
+)
+
 
 def state_options(function: Function) -> Function:
     """Add the options that choose a state."""
@@ -38,13 +45,17 @@ def state_options(function: Function) -> Function:
     revision = click.option(
         "--rev", type=click.IntRange(1, 2**63 - 1), metavar="N", help="The state at this revision."
     )
-    return at(revision(identity_option(function)))
+    return at(revision(history_option(identity_option(function))))
 
 
 def state_params(options: Mapping[str, Any]) -> dict[str, Any]:
     """The parameters for `state_options`."""
     at = None if options["at"] is None else with_zone(options["at"])
-    return {"at": at, "revision": options["rev"], "identity": options["identity"]}
+    return {
+        "at": at,
+        "revision": options["rev"],
+        **{n: options[n] for n in ("history", "identity")},
+    }
 
 
 def snapshot_param(options: Mapping[str, Any]) -> str | None:
@@ -55,7 +66,8 @@ def snapshot_param(options: Mapping[str, Any]) -> str | None:
 
 def check_time(options: Mapping[str, Any]) -> None:
     """Raise `Failure` if a command on keys cannot look up its `--at`."""
-    if options["endpoints"] and options["at"] and not (options["rev"] or options["snapshot"]):
+    has_source = options["rev"] or options["snapshot"] or options["history"]
+    if options["endpoints"] and options["at"] and not has_source:
         raise Failure(
             "--at does not work with --endpoints",
             code=Exit.USAGE,
@@ -77,8 +89,8 @@ def stream_of(file: str, params: OnState) -> IO[bytes] | None:
     """
     if file != "-" or (Path(file).is_file() and _stdin_is_empty()):  # `save -` can create ./-
         return None
-    if params.at or params.revision or params.identity:
-        text = "--at, --rev and --identity do not work with a snapshot from stdin"
+    if params.at or params.revision or params.history or params.identity:
+        text = "--at, --rev, --history and --identity do not work with a snapshot from stdin"
         raise Failure(text, code=Exit.USAGE, hint="name the file")
     if sys.stdin.isatty():
         raise Failure(

@@ -15,7 +15,7 @@ import click
 from conclave.node.client.position import HistoryChanged, Position, describe_skip
 from conclave.node.proto import rpc
 from conclave.tools.cli import kv_output
-from conclave.tools.cli.backup.source import identity_option
+from conclave.tools.cli.backup.source import history_option, identity_option
 from conclave.tools.cli.framework.command import Command, CommandGroup, option_group
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session, encode, pass_session, write_bytes
@@ -93,6 +93,7 @@ source_options = option_group(
         help="As they are in this file, in a directory or an S3 URL with scheduled backups, or in "
         "the cluster's own: `latest`. With --rev or --at, as they were there.",
     ),
+    history_option,
     identity_option,
     click.option("--skip-hash-check", is_flag=True, help="Accept a SNAPSHOT without a checksum."),
 )

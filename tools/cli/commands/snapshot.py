@@ -70,8 +70,8 @@ def snapshot_command() -> None:
     "source",
     type=SnapshotPath(exists=True),
     metavar="DIR",
-    help="Save a state from the scheduled backups in this directory or S3 URL. With --at or --rev, "
-    "the default is the cluster's own: `latest`.",
+    help="Save a state from the scheduled backups in this directory or S3 URL. With --at, --rev "
+    "or --history, the default is the cluster's own: `latest`.",
 )
 @state_options
 @connection_options
@@ -85,8 +85,8 @@ def save_command(session: Session, /, **options: Any) -> None:
 
     Without a quorum, the snapshot may lack acknowledged writes. The exit code is then 5.
 
-    With --from, --at or --rev, FILE gets a state from the scheduled backups, for example for
-    etcdutl. The cluster need not exist.
+    With --from, --at, --rev or --history, FILE gets a state from the scheduled backups, for example
+    for etcdutl. The cluster need not exist.
     """
     from conclave.cluster.operations import jobs
     from conclave.cluster.operations.params import SaveSnapshot

@@ -24,7 +24,7 @@ from conclave.cluster.model.errors import (
     StartFailed,
     WaitTimeout,
 )
-from conclave.cluster.settings.config import ClusterConfig, load
+from conclave.cluster.settings.config import OF_SEED_STATE, ClusterConfig, load
 from conclave.cluster.settings.engine_defaults import default_config
 from conclave.tools.cli.framework.errors import failure_behind
 from conclave.tools.cli.framework.exit import Failure
@@ -49,7 +49,15 @@ WORDS: Mapping[str, str] = {
     "ephemeral": r"is not ephemeral",
 }
 """How errors name a setting, besides its option."""
-FIXED = ("nodes", "engine", "first_leader", "ephemeral", "seed_path", "seed_identity")
+FIXED = (
+    "nodes",
+    "engine",
+    "first_leader",
+    "ephemeral",
+    "seed_path",
+    "seed_identity",
+    *OF_SEED_STATE,
+)
 """No option of `up` changes these once they are remembered."""
 PLAIN = ("timeout", "data")
 """Many errors name these, whatever their cause is."""

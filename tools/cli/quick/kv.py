@@ -36,7 +36,7 @@ def get(session: Session, options: Mapping[str, Any]) -> Exit:
     if options["print_value_only"] and form not in ("", "simple"):
         raise UsageMistake("--print-value-only is only for --write-out=simple")
     request, source = range_request(options), dict[str, Any]()
-    if options["at"] is None and options["snapshot"] is None:
+    if all(options[name] is None for name in ("at", "snapshot", "history")):
         answer = send_range(session, options, request)
     else:
         from conclave.tools.cli.backup.past import read_past

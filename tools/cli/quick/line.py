@@ -105,7 +105,9 @@ FORMS: Mapping[tuple[str, ...], Form] = {
     ("status",): Form(STATUS, unset=["watch", *EXTERNAL]),
     ("health",): Form(HEALTH, unset=EXTERNAL),
     ("leader",): Form({}, unset=EXTERNAL),
-    ("kv", "get"): Form(GET, ["key", "range_end"], [*CREDENTIALS, "at", "snapshot", "identity"]),
+    ("kv", "get"): Form(
+        GET, ["key", "range_end"], [*CREDENTIALS, "at", "snapshot", "history", "identity"]
+    ),
     ("kv", "put"): Form(PUT, ["key", "value"], CREDENTIALS),
 }
 """The first word names a module of this package, and the last one its function."""

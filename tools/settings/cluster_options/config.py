@@ -14,6 +14,7 @@ from conclave.cluster.model.errors import BadRequest
 from conclave.cluster.model.state import RestartPolicy
 from conclave.cluster.settings.config import (
     ANY_PORTS,
+    OF_SEED_STATE,
     ClusterConfig,
     EngineName,
     LeaderLoss,
@@ -173,6 +174,22 @@ def up_options() -> list[click.Parameter]:
             "earlier cluster, so that its clients list again.",
         ),
         click.Option(
+            ["--at", "seed_at"],
+            metavar="TIME",
+            help="With --from-snapshot, the state at this time, as for `snapshot restore`.",
+        ),
+        click.Option(
+            ["--rev", "seed_revision"],
+            metavar="N",
+            type=click.IntRange(1, 2**63 - 1),
+            help="With --from-snapshot, the state at this revision.",
+        ),
+        click.Option(
+            ["--history", "seed_history"],
+            metavar="ID",
+            help="With --from-snapshot, this history of the backups, which `snapshot ls` lists.",
+        ),
+        click.Option(
             ["--identity", "seed_identity"],
             metavar="FILE",
             type=KEY_FILE,
@@ -254,6 +271,7 @@ def cluster_config(
         "first_leader": options["first_leader"],
         "transport": options["transport"],
         "seed_path": options["seed_path"],
+        **{name: options[name] for name in OF_SEED_STATE},
         "seed_identity": options["seed_identity"],
         "keep_revisions": options["keep_revisions"] or None,
         "skip_hash_check": options["skip_hash_check"] or None,
@@ -283,6 +301,8 @@ def cluster_config(
     if not wanted.seed_path and of_seed & (chosen.keys() - preset):
         text = "--identity, --keep-revisions and --skip-hash-check require --from-snapshot"
         raise click.UsageError(text)
+    if not wanted.seed_path and {*OF_SEED_STATE} & (chosen.keys() - preset):
+        raise click.UsageError("--at, --rev and --history require --from-snapshot")
     check_backups(wanted, base)
     return wanted
 

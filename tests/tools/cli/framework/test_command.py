@@ -62,15 +62,15 @@ def sections_of(text: str) -> dict[str, list[str]]:
             "up",
             {
                 "Options": "nodes attach data ephemeral timeout retain ports from-snapshot"
-                " identity keep-revisions skip-hash-check rolling"
+                " at rev history identity keep-revisions skip-hash-check rolling"
             },
         ),
         (
             "run",
             {
-                "Options": "nodes data ephemeral timeout ports from-snapshot identity"
-                " keep-revisions skip-hash-check trace show-values kube install deployment file"
-                " unmounted image",
+                "Options": "nodes data ephemeral timeout ports from-snapshot at rev history"
+                " identity keep-revisions skip-hash-check trace show-values kube install deployment"
+                " file unmounted image",
                 "Drill": "drill service probe budget allow-compaction",
             },
         ),
