@@ -7,9 +7,11 @@ from conclave.node.proto import kv
 from conclave.node.storage.snapshot_file import write_snapshot
 
 
-def snapshot_bytes(values, *, members=(b"1",), removed=(), compacted=0, has_auth=False, more=None):
+def snapshot_bytes(
+    values, *, members=(b"1",), removed=(), compacted=0, has_auth=False, more=None, position=None
+):
     """A snapshot of writes from revision 2 on. A write is a key and a value, or a value for a key
-    of its own. `more` has further buckets."""
+    of its own. `more` has further buckets. `position` is a term and an index."""
 
     def place(revision):
         return revision.to_bytes(8, "big") + b"_" + bytes(8)
@@ -24,12 +26,15 @@ def snapshot_bytes(values, *, members=(b"1",), removed=(), compacted=0, has_auth
         newest[key] = kv.KeyValue(key=key, value=value, mod_revision=revision, **numbers)
         versions[revision] = newest[key].SerializeToString()
     auth = [(b"authEnabled", b"\1"), (b"authRevision", (4).to_bytes(8, "big"))]
+    meta = {b"finishedCompactRev": place(compacted)} if compacted else {}
+    if position:
+        meta[b"term"], meta[b"consistent_index"] = (each.to_bytes(8, "big") for each in position)
     buckets = [
         (b"auth", auth if has_auth else []),
         (b"key", [(place(n), each) for n, each in versions.items()] or [(place(1), b"")]),
         (b"members", [(member, b"{}") for member in members]),
         (b"members_removed", [(member, b"removed") for member in removed]),
-        (b"meta", [(b"finishedCompactRev", place(compacted))] if compacted else []),
+        (b"meta", sorted(meta.items())),
     ]
     with tempfile.TemporaryDirectory() as directory:
         write_snapshot(Path(directory, "db"), sorted([*buckets, *(more or {}).items()]))

@@ -6,6 +6,7 @@ restore   `restore` copies and checks the file, and warns. `stores` then replace
 schedule  `scheduled` takes one backup, `retention` tells which ones go, and `record` remembers it
           `rights` tells beforehand whether an etcd user may take them
           `recording` runs the recorder of the `changes` between them
+          `recording_end` tells `lineage` where those have led
 a repair  `before_compaction` keeps the history on this machine
 ls        `shelf` reads the files and their `label`s; `catalogue` lists them, and chooses `latest`
 a moment  `state` builds a snapshot from a backup and its changes

@@ -31,6 +31,17 @@ VERIFIED: Final = "verified.json"
 ELSEWHERE: Final = "choose another --backup-to"
 
 
+class Write(msgspec.Struct, frozen=True, array_like=True):
+    """One version of a key. A deletion has 0 as its `create_revision` and its `version`."""
+
+    key: str
+    value: str
+    """Both are hashes."""
+    create_revision: int
+    mod_revision: int
+    version: int
+
+
 class Outline(msgspec.Struct, frozen=True, kw_only=True):
     """The facts of a snapshot that `lineage` needs if it cannot read the file. They stay on this
     machine, because a hash can reveal a short value."""
@@ -42,6 +53,14 @@ class Outline(msgspec.Struct, frozen=True, kw_only=True):
     """A hash of the users, roles, leases and members."""
     versions: list[tuple[bytes, str]]
     """The places and hashes of the first versions, and of the last one."""
+    term: int = 0
+    index: int = 0
+    """Both are of the last applied entry; 0 = unknown."""
+    writes: list[Write] = []
+    """The first ones and the last ones, in order."""
+    complete_after: int | None = None
+    """`writes` has the last write of each key that was written after this revision, unless that
+    was a deletion which is compacted. None = unknown."""
 
 
 class Record(msgspec.Struct, frozen=True, kw_only=True):
