@@ -39,10 +39,18 @@ from conclave.cluster.directories.known_clusters import (
     KnownCluster,
     describe,
     expect_down,
+    guards_writes,
     known_clusters,
     usual_socket,
 )
-from conclave.cluster.model.errors import BadRequest, Held, Outdated, Unreachable, WaitTimeout
+from conclave.cluster.model.errors import (
+    BadRequest,
+    Conflict,
+    Held,
+    Outdated,
+    Unreachable,
+    WaitTimeout,
+)
 from conclave.cluster.model.request_id import current_request_id
 
 if TYPE_CHECKING:
@@ -493,27 +501,33 @@ class ClusterClient:
         """{"pid", "uptime_ms", "started_monotonic_ms"} of the supervisor."""
         return self.call("ping")
 
-    def down(self, *, wipe: bool = False, timeout_ms: int = 10_000) -> dict[str, Any]:
+    def down(
+        self, *, wipe: bool = False, allow_data_loss: bool = False, timeout_ms: int = 10_000
+    ) -> dict[str, Any]:
         """Stop all nodes and the supervisor; returns when its process has ended.
 
         A paused supervisor is resumed first. One that still does not respond is ended by signals.
 
         Raises:
             WaitTimeout: the supervisor still runs after the timeout and some grace.
+            Conflict: scheduled backups lack writes that the wipe would delete, and
+                `allow_data_loss` is not set.
         """
         from conclave.cluster.client.supervisor_process import end_by_signal, resume_supervisor
         from conclave.cluster.directories.removal import remove
 
         until = time.monotonic() + (timeout_ms + GRACE_MS) / 1e3
+        params = {"wipe": wipe} | ({"allow_data_loss": True} if allow_data_loss else {})
         try:
             try:
-                return self._down_by_command(wipe=wipe, timeout_ms=timeout_ms)
+                return self._down_by_command(params, timeout_ms)
             except Unresponsive as error:
                 if not error.data["paused"]:
                     raise
             resume_supervisor(self._socket_from_data_directory())
-            return self._down_by_command(wipe=wipe, timeout_ms=timeout_ms)
+            return self._down_by_command(params, timeout_ms)
         except Unreachable:
+            self._refuse_unchecked_wipe(params)
             try:  # its sockets were deleted, or it is on its way down already
                 expect_down(self.name)
             except Held:
@@ -522,17 +536,26 @@ class ClusterClient:
             known = describe(self.name)
             if known.pid is None or known.pid != error.data["pid"]:
                 raise
+            self._refuse_unchecked_wipe(params)
             end_by_signal(known, until - time.monotonic(), kill=True)
         if wipe:
             remove(self.name)
         return {}
 
-    def _down_by_command(self, *, wipe: bool, timeout_ms: int) -> dict[str, Any]:
+    def _refuse_unchecked_wipe(self, params: Mapping[str, bool]) -> None:
+        if params == {"wipe": True} and guards_writes(describe(self.name)):
+            raise Conflict(
+                f"cluster {self.name!r} was not deleted, because its supervisor cannot confirm "
+                "that the backups have all writes",
+                hint=f"conclave down -c {self.name}, then conclave down --wipe -c {self.name}",
+            )
+
+    def _down_by_command(self, params: Mapping[str, Any], timeout_ms: int) -> dict[str, Any]:
         silence_s = min(SILENCE_S, timeout_ms / 1e3 + LATE_S)
         pid = int(self._post("ping", {}, self.timeout_ms, Patience(silence_s))["pid"])
         with self.supervisor_process() as supervisor_process:
             until = time.monotonic() + (timeout_ms + GRACE_MS) / 1e3
-            answer = self.call("down", wipe=wipe, timeout_ms=timeout_ms)
+            answer = self.call("down", **params, timeout_ms=timeout_ms)
             # The supervisor answers before it deletes the data, which may be many gigabytes.
             if supervisor_process.wait(until):
                 return answer

@@ -518,6 +518,16 @@ class Daemon:
         finally:  # even if nothing can be written any more
             os._exit(EXIT_INVARIANT)
 
+    async def check_wipe(self) -> None:
+        """Raise `Conflict` if the data is the only copy of writes that should be backed up."""
+        config = self.supervisor.config
+        if config.ephemeral or config.is_connected or not (backups := self._backups.document()):
+            return
+        if not await self._backups.flush():
+            from conclave.cluster.operations.backups import wipe  # few clusters need it
+
+            wipe.check_running(config.name, self._paths.data, backups["directory"])
+
     async def shut_down(self, *, wipe: bool, timeout_ms: int) -> None:
         """Stop all nodes; the process ends after this returns. After the timeout, nodes are
         killed."""
@@ -545,6 +555,7 @@ class Daemon:
         nodes = self._own_nodes()
         await self._keys.close()
         await self._services.close(timeout_ms)
+        pages = [node.page.status() for node in nodes]
         await self._backups.flush()
         try:
             if self._engine.leader_leaves_last:
@@ -562,6 +573,11 @@ class Daemon:
                 await self.supervisor.until(
                     self._all_down, KILL_TIMEOUT_MS, "waiting for all nodes to exit"
                 )
+        if not self._config.ephemeral and os.path.exists(self._paths.data / "backups.json"):
+            from conclave.cluster.operations.backups import shortfall  # few clusters need it
+
+            reached = max((page.revision for page in pages if page), default=0)
+            shortfall.remember_shortfall(self._config.name, self._paths.data, reached)
         self._stopped.set()
 
     async def _stop_followers(self, timeout_ms: int) -> None:

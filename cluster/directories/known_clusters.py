@@ -202,6 +202,17 @@ def is_ephemeral(known: KnownCluster) -> bool:
     return bool(_setting(known, "ephemeral"))
 
 
+def has_schedule(known: KnownCluster) -> bool:
+    """Whether the cluster takes scheduled backups."""
+    return bool(_setting(known, "backup_every_ms"))
+
+
+def guards_writes(known: KnownCluster) -> bool:
+    """Whether a wipe is refused while the scheduled backups lack writes."""
+    has_data = stored_capabilities(known).runs_members and not is_ephemeral(known)
+    return has_data and has_schedule(known)
+
+
 def is_temporary(known: KnownCluster) -> bool:
     """Whether a program has started the cluster for itself, as `conclave run`, a test or a drill
     does. `Cluster.up` may use any name, but only it turns syncs off."""

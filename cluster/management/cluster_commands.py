@@ -49,6 +49,9 @@ class DaemonPort(Protocol):
     async def confirms_leader(self, node: Node, timeout_ms: float) -> bool:
         """Whether a majority confirms the leader that a node knows."""
 
+    async def check_wipe(self) -> None:
+        """Raise `Conflict` if the data is the only copy of writes that should be backed up."""
+
     async def shut_down(self, *, wipe: bool, timeout_ms: int) -> None:
         """Stop all nodes. The supervisor ends after the answer was sent."""
 
@@ -160,6 +163,8 @@ class ClusterCommands:
         return {"condition": params.condition, "waited_ms": waited_ms}
 
     async def _down(self, params: Down) -> Result:
+        if params.wipe and not params.allow_data_loss:
+            await self._daemon.check_wipe()
         names = [node.name for node in self._supervisor.nodes if node.live and node.starts]
         relaunches = params.reconnect and self._daemon.expect_successor(params.reconnect)
         await self._daemon.shut_down(wipe=params.wipe, timeout_ms=params.timeout_ms)

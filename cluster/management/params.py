@@ -263,7 +263,9 @@ class Down(Params, frozen=True):
     """Stop all nodes and the supervisor."""
 
     wipe: bool = False
-    """Delete the data."""
+    """Delete the data. That is refused while scheduled backups lack writes."""
+    allow_data_loss: bool = False
+    """Delete it even then."""
     timeout_ms: Milliseconds = 10_000
     """Kill the nodes after this time."""
     reconnect: dict[str, Any] | None = None

@@ -5,7 +5,7 @@ from __future__ import annotations
 from shlex import quote
 from typing import Final, TypedDict
 
-from conclave.cluster.model.errors import PartlyDone
+from conclave.cluster.model.errors import Conflict, PartlyDone
 from conclave.cluster.model.recovery import Replaced
 from conclave.wording import counted
 
@@ -198,3 +198,14 @@ class SnapshotList(TypedDict):
     """Empty if the cluster has none."""
     verified: Verification | None
     """The last verification of the cluster's own directory."""
+
+
+def unsaved_refusal(cluster: str, cause: str, *, is_running: bool) -> Conflict:
+    """The error of a wipe that would delete the only copy of writes."""
+    start = "" if is_running else f"conclave up -c {cluster}, then "
+    return Conflict(
+        f"cluster {cluster!r} was not deleted, because it may have writes that its backups lack",
+        hint=f"to save them: {start}conclave snapshot save {cluster}.db -c {cluster}; to delete "
+        f"the cluster all the same: conclave down --wipe --allow-data-loss -c {cluster}",
+        data={"cause": cause},
+    )

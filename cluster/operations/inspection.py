@@ -7,9 +7,8 @@ from pathlib import Path
 from typing import NamedTuple
 
 from conclave.cluster.client.client import ClusterClient
-from conclave.cluster.directories.known_clusters import describe
+from conclave.cluster.directories.known_clusters import describe, guards_writes, stored_capabilities
 from conclave.cluster.model.errors import ClusterError
-from conclave.cluster.operations.entry import Operations
 from conclave.cluster.operations.members.change import Changes
 from conclave.cluster.operations.stores import aside, intent
 from conclave.cluster.settings.config import ClusterPaths, load
@@ -50,13 +49,38 @@ def unfinished_replacement(name: str) -> str:
     return committed.result["operation"] if committed and committed.result else ""
 
 
-def unsaved_writes(name: str) -> str:
-    """Have the changes of a cluster saved, and say what its backups still lack; "" = nothing."""
-    data = describe(name).directory
-    with suppress(ClusterError, OSError):
-        if (stored := load(data / "cluster.json")) and stored[0].backup_every_ms:
-            from conclave.cluster.operations.changes.shortfall import shortfall_of  # few need it
+def unsaved_writes(name: str) -> str | None:
+    """Have the changes of a cluster saved, and say what its backups still lack; None = nothing."""
+    from conclave.cluster.operations.backups import shortfall  # few clusters need it
 
-            Operations(ClusterClient(name)).flush_changes()
-            return shortfall_of(data, stored[0].backup_to).note
-    return ""
+    data = describe(name).directory
+    if not (location := shortfall.scheduled_location(data)) or _has_saved_all(name):
+        return None
+    return shortfall.own_shortfall(data, location).note
+
+
+def prepare_wipe(name: str, *, allow_data_loss: bool) -> None:
+    """Check that the backups of a cluster have its writes, and keep how far a stopped one has come.
+    A supervisor does both again when it is told to wipe.
+
+    Raises:
+        Conflict: they lack some.
+    """
+    from conclave.cluster.operations.backups import shortfall, wipe  # few clusters need them
+
+    data = (known := describe(name)).directory
+    is_guarded = guards_writes(known) and not allow_data_loss
+    location = shortfall.scheduled_location(data) if is_guarded else None
+    if known.state != "running":
+        stored = wipe.stored_revision(data) if stored_capabilities(known).runs_members else None
+        shortfall.remember_shortfall(name, data, stored or 0)
+        if location:
+            wipe.check_stopped(name, data, location, stored)
+    elif location and not _has_saved_all(name):
+        wipe.check_running(name, data, location)
+
+
+def _has_saved_all(name: str) -> bool:
+    with suppress(ClusterError):
+        return bool(ClusterClient(name).call("snapshot.flush")["saved"])
+    return False

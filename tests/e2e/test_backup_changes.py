@@ -214,7 +214,8 @@ def test_writes_that_the_backups_lack_are_never_passed_over_in_silence(home, tmp
     shutil.rmtree(directory / "changes")
     warning = home.document("snapshot", "status", "latest")["warnings"][0]
     assert warning == "the cluster had reached revision 3, but its backups end at 1"
-    home.done("rm", "-c", "default", "--yes")
+    assert home("rm", "-c", "default", "--yes").returncode == 7
+    home.done("rm", "-c", "default", "--yes", "--allow-data-loss")
     assert not (tmp_path / "data/conclave/default").exists()
 
 

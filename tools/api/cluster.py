@@ -156,10 +156,15 @@ class Cluster(Nodes):
         if self._owned:
             self.down()
 
-    def down(self, *, wipe: bool = False) -> None:
-        """Stop the cluster. Succeeds if it is already down."""
+    def down(self, *, wipe: bool = False, allow_data_loss: bool = False) -> None:
+        """Stop the cluster. Succeeds if it is already down.
+
+        Raises:
+            Conflict: scheduled backups lack writes that `wipe` would delete, and
+                `allow_data_loss` is not set.
+        """
         with suppress(NotRunning):
-            self.client.down(wipe=wipe)
+            self.client.down(wipe=wipe, allow_data_loss=allow_data_loss)
 
     # Nodes.
 

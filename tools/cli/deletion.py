@@ -13,6 +13,7 @@ from conclave.cluster.directories import wiped
 from conclave.cluster.directories.known_clusters import (
     describe,
     expect_down,
+    has_schedule,
     is_ephemeral,
     stored_capabilities,
 )
@@ -26,6 +27,11 @@ from conclave.tools.terminal.signals import Terminated
 from conclave.tools.terminal.view.table import printable
 
 FORGOTTEN = "disconnected and forgotten; the etcd is unchanged"
+allow_data_loss_option = click.option(
+    "--allow-data-loss",
+    is_flag=True,
+    help="Delete the data even if the scheduled backups lack some of its writes.",
+)
 
 
 def only_disconnects(name: str) -> bool:
@@ -33,7 +39,28 @@ def only_disconnects(name: str) -> bool:
     return stored_capabilities(describe(name)).follows_members
 
 
-def take_down(session: Session, name: str, wipe: bool, timeout: float) -> bool:
+def check_wipes(names: list[str], allow_data_loss: bool) -> None:
+    """Call it before the question, and before any cluster is stopped.
+
+    Raises:
+        Conflict: one has the only copy of writes that its scheduled backups should have.
+    """
+    if names := list(filter(has_backups, names)):
+        from conclave.cluster.operations.inspection import prepare_wipe  # most clusters have none
+
+        for name in names:
+            prepare_wipe(name, allow_data_loss=allow_data_loss)
+
+
+def has_backups(name: str) -> bool:
+    """Whether a cluster has or had a schedule."""
+    known = describe(name)
+    return has_schedule(known) or os.path.exists(known.directory / "backups.json")
+
+
+def take_down(
+    session: Session, name: str, wipe: bool, timeout: float, allow_data_loss: bool = False
+) -> bool:
     """Stop a cluster, and delete its data if `wipe`; False = it was down already.
 
     The data of a guessed cluster is set aside instead. A wipe by name deletes that too.
@@ -44,7 +71,7 @@ def take_down(session: Session, name: str, wipe: bool, timeout: float) -> bool:
     if is_guess(session) and wipe:
         return _set_aside(session, name, timeout)
     try:
-        was_running = _take_down(name, wipe, timeout)
+        was_running = _take_down(name, wipe, timeout, allow_data_loss)
         if wipe:
             wiped.delete(name)
         if wipe and (older := older_copy(name)):
@@ -92,14 +119,18 @@ def _state_text(name: str, wipe: bool) -> str:
     return f"{name} is stopped, and its data is whole"
 
 
-def _take_down(name: str, wipe: bool, timeout: float) -> bool:
+def _take_down(name: str, wipe: bool, timeout: float, allow_data_loss: bool = False) -> bool:
     known = describe(name)
     try:
-        ClusterClient(name).down(wipe=wipe, timeout_ms=int(timeout))
+        ClusterClient(name).down(
+            wipe=wipe, allow_data_loss=allow_data_loss, timeout_ms=int(timeout)
+        )
     except NotRunning:
         expect_down(name)
         if wipe:
             check_location(name, missing_directory(name))  # absent data cannot be deleted
+            if known.state == "running":  # it has exited since `check_wipes`
+                check_wipes([name], allow_data_loss)
             remove(name)
         return False
     if wipe and (left := deletable_paths(known.directory)) and describe(name).state != "running":

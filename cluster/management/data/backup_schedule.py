@@ -149,7 +149,7 @@ class BackupSchedule:
             self._saved_s = max(self._saved_s, report["saved_s"] or 0.0)
             self._revision = max(self._revision, report["revision"])
         if self._saved_s > self._noted_s:
-            self._note("")
+            self._note(None)
         lag_s, (error, hint) = now_s - self._saved_s, self._trouble()
         # A large snapshot takes long. Until it is overdue itself, the changes may wait for it.
         is_beginning = self._attempt is not None and self._lacks_snapshot() and not error
@@ -189,7 +189,8 @@ class BackupSchedule:
         if reached > self._revision or (found["error"] and supervisor.readiness.ready):
             lacks = f"the revisions above {self._revision}" if self._revision else "the data"
             text = f"the backups in {self._directory} may lack {lacks}"
-            self._note(f"{text}: {found['error'] or 'the last changes were not saved in time'}")
+            reason = found["error"] or "the last changes were not saved in time"
+            self._note(f"{text}: {reason}", reached)
         return False
 
     async def take_now(self, deadline: Deadline) -> SavedHistory:
@@ -228,10 +229,10 @@ class BackupSchedule:
         needs_more = report is None or self._lacks_snapshot()
         return supervisor.readiness.ready and not (needs_more and is_stuck)
 
-    def _note(self, text: str) -> None:
-        from conclave.cluster.operations.changes.shortfall import note_unsaved  # few need it
+    def _note(self, text: str | None, reached: int = 0) -> None:
+        from conclave.cluster.operations.backups.shortfall import note_unsaved  # few need it
 
-        note_unsaved(self._data, self._directory, text)
+        note_unsaved(self._data, self._directory, text, reached)
         self._noted_s = boot_clock.now_s() if text else inf
 
     async def run(self) -> None:

@@ -7,6 +7,7 @@ schedule  `scheduled` takes one backup, `retention` tells which ones go, and `re
           `rights` tells beforehand whether an etcd user may take them
           `recording` runs the recorder of the `changes` between them
           `recording_end` tells `lineage` where those have led
+the end   `shortfall` knows the writes that the backups lack, and `wipe` keeps their only copy
 a repair  `before_compaction` keeps the history on this machine
 ls        `shelf` reads the files and their `label`s; `catalogue` lists them, and chooses `latest`
 a moment  `state` builds a snapshot from a backup and its changes

@@ -32,11 +32,9 @@ from conclave.cluster.operations.backups.record import (
     writer_id,
 )
 from conclave.cluster.operations.backups.shelf import Shelf
-from conclave.cluster.operations.changes.shortfall import Shortfall, shortfall_of
 from conclave.cluster.operations.destination import encryption
 from conclave.cluster.operations.destination.interface import destination_at
 from conclave.cluster.operations.stores.aside import restore_command
-from conclave.cluster.operations.stores.revisions import last_seen
 from conclave.cluster.operations.stores.survivor import NewestBackup
 from conclave.cluster.settings.config import load
 from conclave.wording import counted
@@ -217,13 +215,6 @@ def directory_of(cluster: str, data: Path) -> str:
         if (stored := load(data / "cluster.json")) and stored[0].name == cluster:
             configured = stored[0].backup_to
     return configured or remembered_directory(cluster)
-
-
-def known_writes(cluster: str, data: Path, location: str) -> Shortfall:
-    """What the backups in a location should have. Writes within the lag are not due yet, so the
-    supervisor's record of revisions counts only after it has exited."""
-    is_due = describe(cluster).state != "running"
-    return shortfall_of(data, location, last_seen(data) if is_due else 0)
 
 
 def is_own(backup: Backup, data: Path) -> bool:

@@ -2,8 +2,8 @@
 
 DATA/backups.json            `Record`. A supervisor continues its schedule from it.
 DATA/verified.json           the last `Verification` of their directory
-conclave/NAME.backups.json   the directory. It is beside the default data directories, so that
-                             the backups are found after a wipe.
+conclave/NAME.backups.json   the directory, and the last `Shortfall`. It is beside the default data
+                             directories, so that both are known after a wipe.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ import os
 from contextlib import suppress
 from hashlib import sha256
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 import msgspec
 
@@ -154,16 +154,26 @@ def _on_this_machine(text: str) -> str:
     return sha256(machine + os.fsencode(text)).hexdigest()[:16]
 
 
+def remembered(cluster: str) -> dict[str, Any]:
+    """The record that survives the wipe of a cluster of this name. It is not checked."""
+    with suppress(OSError, ValueError, TypeError):
+        return {**parse_json(read_own(backups_location_file(cluster)))}
+    return {}
+
+
+def remember(cluster: str, **fields: object) -> None:
+    """Change that record. The home directory may be read-only, so an error is ignored."""
+    if (before := remembered(cluster)) != before | fields:
+        with suppress(OSError):
+            make_folder(data_root())
+            write_json(backups_location_file(cluster), before | fields)
+
+
 def remembered_directory(cluster: str) -> str:
     """Where the last backup of a cluster of this name went; "" = unknown."""
-    with suppress(OSError, ValueError, KeyError, TypeError):
-        return str(parse_json(read_own(backups_location_file(cluster)))["directory"])
-    return ""
+    return str(remembered(cluster).get("directory", ""))
 
 
 def remember_directory(cluster: str, directory: str) -> None:
-    """The home directory may be read-only, so an error is ignored."""
-    if remembered_directory(cluster) != directory:
-        with suppress(OSError):
-            make_folder(data_root())
-            write_json(backups_location_file(cluster), {"directory": directory})
+    """See `remembered_directory`."""
+    remember(cluster, directory=directory)

@@ -30,6 +30,7 @@ from conclave.cluster.operations.backups.catalogue import DAMAGED, OTHER_HOME, t
 from conclave.cluster.operations.backups.label import SUFFIXES, Backup
 from conclave.cluster.operations.backups.read import check_checksum, opened, reading
 from conclave.cluster.operations.backups.shelf import Shelf, unpacked
+from conclave.cluster.operations.backups.shortfall import known_shortfall
 from conclave.cluster.operations.changes.layout import MARK_MS, Batch, current
 from conclave.cluster.operations.changes.replay import REPLAYING, Mismatch, Replay, Until
 from conclave.cluster.operations.destination.encryption import Identity
@@ -111,14 +112,14 @@ def build(
     if wanted.is_file:
         return _of_file(wanted, until, directory)
     location = _location(source, cluster, data)
-    known = catalogue.known_writes(cluster, data, location)
+    known = known_shortfall(cluster, data, location)
     shelf, found = shelf_of(wanted, cluster, data, present=present)
     with fetching(location, directory):
         state = _Builder(shelf, found, until, Identity(wanted.identity), directory).build(cluster)
     base = next(each for each in shelf.backups if each.path == state.facts["path"])
     is_last = all(not each["kept"] for each in found["snapshots"] if each["path"] == base.path)
-    if state.is_newest and is_last and catalogue.is_own(base, data):
-        state.warnings.extend(filter(None, [known.warning(state.facts["revision"])]))
+    if state.is_newest and is_last and base.label.writer == known.writer:
+        state.warnings.extend(filter(None, [known.lack(state.facts["revision"])]))
     if until == Until() and not base.label.keys and not state.facts["changes"]:
         state.warnings.append("the latest backup has no keys")
     if source != LATEST and (rival := _rival(base, shelf, found)):

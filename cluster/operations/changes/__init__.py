@@ -8,5 +8,4 @@ A *recording* is an unbroken series of such files. A gap ends it, and the next o
 
 layout     the content and the names of the files
 bookmark   how far the recording is, so that another process can continue it
-shortfall  the writes that are known to be missing at its end
 """

@@ -17,6 +17,7 @@ from conclave.cluster.operations.backups import catalogue
 from conclave.cluster.operations.backups.label import BACKUP_NAME, ENVELOPE_SUFFIX, Backup
 from conclave.cluster.operations.backups.record import home_id, write_verification
 from conclave.cluster.operations.backups.shelf import Shelf
+from conclave.cluster.operations.backups.shortfall import known_shortfall
 from conclave.cluster.operations.backups.state import fetching
 from conclave.cluster.operations.changes.bookmark import Bookmark, read_bookmark
 from conclave.cluster.operations.changes.layout import (
@@ -56,14 +57,14 @@ def verify(
         raise BadRequest(text, hint=catalogue.WITHOUT_DIRECTORY.replace(" ls ", " verify "))
     began_s, destination = time.time(), destination_at(place)
     saved = read_bookmark(data, destination.location, None)  # first, so that the list has it
-    known = catalogue.known_writes(cluster, data, destination.location)
+    known = known_shortfall(cluster, data, destination.location)
     with fetching(place, directory):
         shelf = Shelf(destination)
         result = _Check(shelf, Identity(identity), data, directory).run(
             None if location else cluster, saved
         )
-        if own_backups := [each for each in shelf.backups if catalogue.is_own(each, data)]:
-            result["unsaved"] = known.warning(shelf.reach(own_backups[-1]))
+        if own_backups := [each for each in shelf.backups if each.label.writer == known.writer]:
+            result["unsaved"] = known.lack(shelf.reach(own_backups[-1])) or ""
     result |= {"time": catalogue.time_text(began_s * 1e3), "ms": (time.time() - began_s) * 1e3}
     if destination.location == own:
         with suppress(OSError):  # the cluster was wiped, or belongs to another user

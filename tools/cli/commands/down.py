@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from shlex import quote
 
 import click
@@ -11,8 +10,11 @@ from conclave.cluster.client.client import known_clusters
 from conclave.cluster.directories.known_clusters import describe, is_ephemeral
 from conclave.tools.cli.deletion import (
     FORGOTTEN,
+    allow_data_loss_option,
+    check_wipes,
     confirm_deletion,
     confirm_forgetting,
+    has_backups,
     only_disconnects,
     take_down,
 )
@@ -29,6 +31,7 @@ from conclave.tools.settings.click_types import duration
     context_settings={**CONTEXT_SETTINGS, "allow_extra_args": True},
 )
 @click.option("--wipe", is_flag=True, help="Also delete the data, except drill reports.")
+@allow_data_loss_option
 @click.option("--yes", is_flag=True, help="Do not prompt for confirmation.")
 @click.option("--all", "every", is_flag=True, help="Stop all of the current user's clusters.")
 @click.option(
@@ -39,11 +42,14 @@ from conclave.tools.settings.click_types import duration
     help="Time to wait for a graceful shutdown before sending SIGKILL.",
 )
 @pass_session
-def down_command(session: Session, wipe: bool, yes: bool, every: bool, timeout: float) -> None:
+def down_command(
+    session: Session, wipe: bool, allow_data_loss: bool, yes: bool, every: bool, timeout: float
+) -> None:
     """Stop all nodes and the supervisor. The data is kept unless --wipe is set.
 
     If the cluster was chosen only because it runs, --wipe sets its data aside, and prints how to
-    bring it back or delete it. An external etcd is only disconnected.
+    bring it back or delete it. An external etcd is only disconnected. A wipe is refused while
+    scheduled backups lack writes.
     """
     if extra := click.get_current_context().args:
         name = quote(extra[0])
@@ -58,12 +64,14 @@ def down_command(session: Session, wipe: bool, yes: bool, every: bool, timeout: 
     if not every and is_ephemeral(describe(names[0])):  # its data ends with it
         chosen_name(session, writes=True)
     external = [name for name in names if only_disconnects(name)]
+    if wipe:
+        check_wipes(names, allow_data_loss)
     session.warn(warnings := _unsaved(names))  # before the question
     if wipe and (local := [name for name in names if name not in external]):
         confirm_deletion(session, ", ".join(local), yes)
     if wipe and external:
         confirm_forgetting(session, ", ".join(external), yes)
-    stopped = [name for name in names if take_down(session, name, wipe, timeout)]
+    stopped = [name for name in names if take_down(session, name, wipe, timeout, allow_data_loss)]
     already = [name for name in names if name not in stopped]
     document = {"schema": "conclave/down.v1", "stopped": stopped, "already_down": already}
     words = dict.fromkeys(stopped, "stopped and wiped" if wipe else "stopped")
@@ -76,9 +84,7 @@ def down_command(session: Session, wipe: bool, yes: bool, every: bool, timeout: 
 
 def _unsaved(names: list[str]) -> list[str]:
     """Warnings about writes that scheduled backups lack."""
-    if not (
-        backed_up := [e for e in names if os.path.exists(describe(e).directory / "backups.json")]
-    ):
+    if not (backed_up := list(filter(has_backups, names))):
         return []
     from conclave.cluster.operations.inspection import unsaved_writes  # most clusters have none
 

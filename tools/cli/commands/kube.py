@@ -248,7 +248,7 @@ def start(session: Session, wanted: Wanted) -> None:
                 session.note(phase_line(f"{part.name} ready", part.ms, "", session.err))
     except BaseException:
         if not launched.already_up:
-            client.down(wipe=is_new)
+            client.down(wipe=is_new, allow_data_loss=is_new)
         raise
     announce(session, status, wanted, services)
 

@@ -11,6 +11,8 @@ from conclave.cluster.directories.missing import missing_directory, older_copy, 
 from conclave.cluster.directories.removal import remove_location_file
 from conclave.tools.cli.deletion import (
     FORGOTTEN,
+    allow_data_loss_option,
+    check_wipes,
     confirm,
     confirm_deletion,
     confirm_forgetting,
@@ -30,9 +32,12 @@ STOP_TIMEOUT_MS = 1_000
 @click.command("rm", cls=Command)
 @click.argument("victim", metavar="[NAME]", required=False, shell_complete=complete_cluster)
 @click.option("--force", is_flag=True, help="Stop the cluster first if it is running.")
+@allow_data_loss_option
 @click.option("--yes", is_flag=True, help="Do not prompt for confirmation.")
 @pass_session
-def rm_command(session: Session, victim: str | None, force: bool, yes: bool) -> None:
+def rm_command(
+    session: Session, victim: str | None, force: bool, allow_data_loss: bool, yes: bool
+) -> None:
     """Delete a stopped cluster's data, except drill reports. An external etcd is only forgotten.
 
     To remove a node, use `conclave remove`. To remove a service, use `conclave service rm`.
@@ -68,8 +73,9 @@ def rm_command(session: Session, victim: str | None, force: bool, yes: bool) -> 
                 code=Exit.CONFLICT,
                 hint=f"conclave down -c {name}, or conclave rm -c {name} --force",
             )
+        check_wipes([name], allow_data_loss)
         confirm_deletion(session, f"{name} in {known.directory}", yes)
-        take_down(session, name, wipe=True, timeout=STOP_TIMEOUT_MS)
+        take_down(session, name, True, STOP_TIMEOUT_MS, allow_data_loss)
     elif places:
         confirm_deletion(session, f"{name} in {', '.join(map(str, places))}", yes)
         wiped.delete(name)
