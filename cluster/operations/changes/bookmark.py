@@ -33,7 +33,7 @@ class Bookmark(msgspec.Struct, frozen=True, kw_only=True):
     checksum: int | None = None
     """Of the last event of that revision; None = the recording began after it."""
     leases: int
-    """The sum of the IDs."""
+    """A checksum of the IDs."""
     users: tuple[int, bool]
     """As `users_version`."""
 

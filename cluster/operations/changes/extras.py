@@ -2,6 +2,7 @@
 
 They are log entries without a revision. So the member is asked only if its applied index has moved
 more than its revision. The exception is the end of a lease that has keys, which takes a revision.
+A TTL is read as soon as an event shows its lease, because it cannot be read after the lease's end.
 Only a snapshot has the hashes of the passwords, so a change of users costs one. It is received on
 another thread, while the keys are recorded as usual.
 """
@@ -9,8 +10,10 @@ another thread, while the keys are recorded as usual.
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterable
+from array import array
+from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
+from hashlib import sha256
 from itertools import islice
 from typing import Any, Final
 
@@ -18,11 +21,13 @@ from conclave.cluster.operations.changes.layout import Users, users_version
 from conclave.node.client.etcd_client import EtcdClient
 from conclave.node.proto import rpc
 
-LOOKUPS_MAX: Final = 4096
-"""TTLs that one poll asks for. The others wait."""
+LOOKUPS: Final = 256
+LOOKUP_S: Final = 0.25
+"""TTLs are read in groups of `LOOKUPS`, for this long. The others wait for the next call."""
 LIST_PAUSE: Final = 20
 """After a list of all leases, this multiple of its duration passes until the next."""
 RETRY_S: Final = 5.0
+UNKNOWN_SUM: Final = -1
 
 
 class Extras:
@@ -37,7 +42,12 @@ class Extras:
         self._leases: set[int] = set()
         self._resumed_sum: int | None = None
         """Until the first list, only the sum of the recorded leases is known."""
-        self._without_ttl: set[int] = set()
+        self._sum: int | None = None
+        """Of the recorded leases; None = they have changed since it was calculated."""
+        self._without_ttl: dict[int, None] = {}
+        """The leases whose TTLs are to be read, the most urgent last."""
+        self._missed: set[int] = set()
+        """They were gone when their TTLs were read. A client may grant their IDs again."""
         self._news: dict[str, Any] = {}
         self._offset: int | None = None
         """The applied index minus the revision, at a time when all was known."""
@@ -50,30 +60,45 @@ class Extras:
 
     def begin(self, client: EtcdClient) -> None:
         """Take the present state as known, because the recording's snapshot will have it."""
-        self._leases = set(client.leases())
+        self._leases, self._sum = set(client.leases()), None
         self.users = self._users_seen = client.auth_version()
 
     def resume(self, lease_sum: int, users: tuple[int, bool]) -> None:
         """Continue from a bookmark."""
-        self._resumed_sum = lease_sum
+        self._resumed_sum = self._sum = lease_sum
         self.users = self._users_seen = users
 
     @property
     def lease_sum(self) -> int:
-        """For the bookmark."""
-        known = sum(self._leases - self._without_ttl) % 2**63
-        return known if self._resumed_sum is None else self._resumed_sum
+        """For the bookmark. If the next recorder finds other leases, it records all again."""
+        if self._sum is None:
+            known = self._leases.difference(self._without_ttl, self._missed)
+            self._sum = _checksum(known) if self._resumed_sum is None else UNKNOWN_SUM
+        return self._sum
 
     @property
     def is_complete(self) -> bool:
         """Whether the leases and users of the last poll are recorded, or are among the `news`."""
         return not (self._is_list_due or self._without_ttl) and self.users >= self._users_seen
 
-    def note_leases(self, leases: Iterable[int]) -> None:
+    def note_leases(self, leases: set[int]) -> None:
         """Take the leases of keys. One may be gone before the next list."""
-        new = set(leases) - self._leases
+        new = (leases - self._leases) | (leases & self._missed)
         self._leases |= new
-        self._without_ttl |= new
+        self._missed -= new
+        self._without_ttl |= dict.fromkeys(new)
+
+    def read_ttls(self, client: EtcdClient) -> None:
+        """Read the TTLs that are missing. The newest leases are the most likely to end soon."""
+        end_s = time.monotonic() + LOOKUP_S
+        while self._without_ttl and time.monotonic() < end_s:
+            asked = list(islice(reversed(self._without_ttl), LOOKUPS))
+            if ttls := client.granted_ttls(asked):
+                self._news.setdefault("granted", {}).update(ttls)
+                self._sum = None
+            self._missed.update(each for each in asked if each not in ttls)
+            for each in asked:
+                del self._without_ttl[each]
 
     def poll(self, client: EtcdClient) -> None:
         """Ask a member that has just served a linearizable read."""
@@ -88,10 +113,7 @@ class Extras:
             self._is_list_due, self._listed_revision = False, before.header.revision
             if self._offset is None:
                 self._offset = self._offset_if_quiet(before, client.status())
-        if asked := list(islice(self._without_ttl, LOOKUPS_MAX)):
-            ttls = client.granted_ttls(asked)
-            self._without_ttl.difference_update(asked)
-            self._add("granted", {**self._news.get("granted", {}), **ttls})
+        self.read_ttls(client)
         self._follow_users()
 
     def news(self) -> dict[str, Any]:
@@ -113,15 +135,16 @@ class Extras:
         began_s = time.monotonic()
         present = set(client.leases())
         self._list_at_s = began_s + LIST_PAUSE * (time.monotonic() - began_s) * bool(present)
-        if self._resumed_sum == sum(present) % 2**63:
+        if self._resumed_sum is not None and self._resumed_sum == _checksum(present):
             self._leases |= present
         elif self._resumed_sum is not None:
             self._news["leases"] = list(present)
-        self._resumed_sum = None
+        self._resumed_sum = self._sum = None
         self.note_leases(present)
         self._add("revoked", [*self._news.get("revoked", ()), *(self._leases - present)])
         self._leases = present
-        self._without_ttl &= present
+        self._missed.clear()
+        self._without_ttl = {each: None for each in self._without_ttl if each in present}
 
     def _follow_users(self) -> None:
         now_s = time.monotonic()
@@ -134,3 +157,8 @@ class Extras:
                 self.users = users_version(users)
         if self._fetch is None and self.users < self._users_seen and now_s >= self._fetch_at_s:
             self._fetch = self._threads.submit(self._fetch_users)
+
+
+def _checksum(leases: set[int]) -> int:
+    """A plain sum would be the same for the leases 1 and 2 as for the lease 3."""
+    return int.from_bytes(sha256(array("q", sorted(leases))).digest()[:6], "big")
