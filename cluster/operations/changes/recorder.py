@@ -44,9 +44,9 @@ POLL_S_MAX: Final = 1.0
 REQUEST_S: Final = (1.0, 2.0, 5.0)
 """Timeouts, by the failures in a row. So a paused member is left soon, but a slow one works."""
 STUCK_S: Final = 5.0
-"""A watch that is behind and delivers nothing for this long is left."""
-PATIENCE_S: Final = 5.0
-"""How long the recorder tries the members before it exits."""
+"""A watch that is behind and delivers nothing for this long is left. The next one gets twice the
+time, because the member may be preparing a very large response. The recorder also tries the members
+for that long before it exits."""
 
 
 class Report(TypedDict):
@@ -110,6 +110,7 @@ class Recorder:
         self._asked_s = 0.0
         """When the supervisor has last asked to save at once."""
         self._failures = 0
+        self._stuck_s = STUCK_S
         self._served_s = now_s()
         self._reported: Report | None = None
 
@@ -143,7 +144,7 @@ class Recorder:
                     raise
                 has_tried_all = self._failures >= len(self._job.endpoints)
                 is_saved = self._writer is None or self._writer.is_done
-                if has_tried_all and is_saved and now_s() > self._served_s + PATIENCE_S:
+                if has_tried_all and is_saved and now_s() > self._served_s + self._stuck_s:
                     raise
                 yield self._report()
                 time.sleep(BURST_S)
@@ -161,11 +162,14 @@ class Recorder:
         with closing(Feed(client, self._end.revision, self._end.checksum)) as feed:
             while not writer.is_full:
                 size = self._take(feed, BURST_S / 10 if is_open else BURST_S)
-                moved_s = now_s() if size or not is_open else moved_s
+                self._extras.read_ttls(client)
+                moved_s = now_s() if feed.has_received or not is_open else moved_s
                 if is_open and feed.revision >= wanted:
                     self._confirm(client, polled_s)
                     is_open = False
-                elif now_s() > moved_s + STUCK_S:
+                elif now_s() > moved_s + self._stuck_s:
+                    self._stuck_s *= 2
+                    self._served_s = now_s()
                     raise Unreachable(f"{self._endpoint} sends no changes")
                 elif sum(map(len, self._events)) > BATCH_BYTES or self._is_old():
                     self._seal()
@@ -228,6 +232,7 @@ class Recorder:
         self._extras.poll(client)
         self._seal()
         self._is_late, self._failures, self._served_s = False, 0, now_s()
+        self._stuck_s = STUCK_S
         if self._extras.is_complete:
             self._complete_s = polled_s
 
