@@ -111,7 +111,7 @@ def _current(etcd: EtcdClient) -> Generator[kv.KeyValue, None, None]:
 def _replaced(etcd: EtcdClient) -> Generator[kv.KeyValue, None, None]:
     """Yield the values that the latest revisions have overwritten or deleted."""
     last = etcd.status().header.revision
-    request = rpc.WatchCreateRequest(key=b"\0", range_end=b"\0", prev_kv=True, fragment=True)
+    request = rpc.WatchCreateRequest(key=b"\0", range_end=b"\0", prev_kv=True)
     request.start_revision = max(2, last - KEYS_MAX)
     while request.start_revision <= last:
         with closing(etcd.watch(request, idle_s=IDLE_S)) as responses:
@@ -121,7 +121,7 @@ def _replaced(etcd: EtcdClient) -> Generator[kv.KeyValue, None, None]:
                     request.start_revision = response.compact_revision + 1
                     break
                 reached = response.events[-1].kv.mod_revision if response.events else last
-                if reached >= last and not (response.created or response.fragment):
+                if reached >= last and not response.created:
                     return
             else:
                 return
