@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from shlex import quote
-from typing import Final, TypedDict
+from typing import Final, NotRequired, TypedDict
 
 from conclave.cluster.model.errors import Conflict, PartlyDone
 from conclave.cluster.model.recovery import Replaced
@@ -138,6 +138,8 @@ class Problem(TypedDict):
 
     path: str
     text: str
+    hint: NotRequired[str]
+    """How to repair it, unless the file only has to be put back or moved away."""
 
 
 class StartedState(BackupState):
@@ -169,12 +171,13 @@ class Verification(TypedDict):
     ms: float
 
 
-def damage_hint(directory: str) -> str:
-    """The files before a damaged one still restore, so they stay until a snapshot replaces them."""
-    return (
+def damage_hint(result: Verification) -> str:
+    """For the first problem. The files before a damaged one still restore, so they stay until a
+    snapshot replaces them."""
+    return result["problems"][0].get("hint") or (
         "put back a good copy; or, only if conclave snapshot ls shows a later snapshot, move the "
         "damaged snapshot or the folder of those changes away; then conclave snapshot verify "
-        + quote(directory)
+        + quote(result["directory"])
     )
 
 
@@ -182,7 +185,7 @@ def check_verified(result: Verification) -> None:
     """Raise `PartlyDone` if the backups are damaged or incomplete. Its data is the result."""
     if problems := result["problems"]:
         more = f" (and {counted(len(problems) - 1, 'more problem')})" * (len(problems) > 1)
-        hint = damage_hint(result["directory"])
+        hint = damage_hint(result)
         raise PartlyDone(problems[0]["text"] + more, hint=hint, data={**result})
     if result["unsaved"]:
         raise PartlyDone(result["unsaved"], hint="conclave health", data={**result})

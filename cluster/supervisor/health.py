@@ -259,9 +259,9 @@ def _backup_reasons(cluster: ClusterFacts) -> Iterator[HealthReason]:
         text = f"a backup is overdue: {last}" + (f"; {error}" if error else "")
         hint = backups["hint"] or for_cluster(cluster.name, "conclave status")
         yield {**_cluster_reason("backup-overdue", text), "hint": hint}
-    if problems := backups["verified"] and backups["verified"]["problems"]:
+    if (verified := backups["verified"]) and (problems := verified["problems"]):
         text = f"the verification of the backups has failed: {problems[0]['text']}"
-        hint = for_cluster(cluster.name, damage_hint(backups["directory"]))
+        hint = for_cluster(cluster.name, damage_hint(verified))
         yield {**_cluster_reason("backup-damaged", text), "hint": hint}
 
 

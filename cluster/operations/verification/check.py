@@ -27,11 +27,13 @@ from conclave.cluster.operations.changes.layout import (
     Batch,
     ChangeFile,
     current,
+    recording_prefix,
 )
 from conclave.cluster.operations.changes.replay import Replay, Until
 from conclave.cluster.operations.destination import encryption
 from conclave.cluster.operations.destination.encryption import Identity
 from conclave.cluster.operations.destination.interface import destination_at
+from conclave.cluster.operations.verification.orphans import orphan_problems
 from conclave.cluster.operations.verification.trial import Contents, contents_of, failure_of
 from conclave.node.errors import ConfigError
 from conclave.node.storage.restore import summary_if_restorable
@@ -60,8 +62,10 @@ def verify(
     known = known_shortfall(cluster, data, destination.location)
     with fetching(place, directory):
         shelf = Shelf(destination)
+        is_checked = _recordings_of(shelf, None if location else cluster, known.writer)
+        orphans = orphan_problems(shelf, cluster, data, is_checked)
         result = _Check(shelf, Identity(identity), data, directory).run(
-            None if location else cluster, saved
+            None if location else cluster, saved, orphans
         )
         if own_backups := [each for each in shelf.backups if each.label.writer == known.writer]:
             result["unsaved"] = known.lack(shelf.reach(own_backups[-1])) or ""
@@ -70,6 +74,15 @@ def verify(
         with suppress(OSError):  # the cluster was wiped, or belongs to another user
             write_verification(data, result)
     return result
+
+
+def _recordings_of(shelf: Shelf, cluster: str | None, writer: str) -> Callable[[str], bool]:
+    """Chooses those of one cluster of this machine, or all."""
+    if cluster is None:
+        return lambda _: True
+    writers = {writer, *(e.label.writer for e in shelf.backups if e.label.home == home_id())}
+    prefixes = tuple(recording_prefix(cluster, each) for each in writers)
+    return lambda name: name.startswith(prefixes)
 
 
 class _Check:
@@ -82,7 +95,9 @@ class _Check:
         self._replays = self._encrypted = 0
         self._started: list[StartedState] = []
 
-    def run(self, cluster: str | None, saved: Bookmark | None) -> Verification:
+    def run(
+        self, cluster: str | None, saved: Bookmark | None, orphans: list[Problem]
+    ) -> Verification:
         """Check the backups of one cluster of this machine, or all."""
         shelf = self._shelf
         own = cluster, home_id()
@@ -90,7 +105,7 @@ class _Check:
             e for e in shelf.backups if not cluster or (e.label.cluster, e.label.home) == own
         ]
         self._check_labels(cluster)
-        if not backups and not self._problems:
+        if not (backups or self._problems or orphans):
             text = f"there are no scheduled backups in {shelf.destination.location}"
             raise BadRequest(text, hint="check the path, and that the files have their own names")
         for source in dict.fromkeys((each.label.cluster, each.label.home) for each in backups):
@@ -105,7 +120,7 @@ class _Check:
         return {
             "directory": shelf.destination.location,
             "time": "",
-            "problems": problems[:PROBLEMS_MAX],
+            "problems": [*problems, *orphans][:PROBLEMS_MAX],
             "snapshots": len(backups),
             "change_files": sum(len(current(shelf.changes(each))) for each in recordings),
             "replays": self._replays,

@@ -251,7 +251,7 @@ def verify_command(session: Session, directory: str | None, identity: str | None
     session.result({"schema": VERIFY_SCHEMA, **result}, lines)
     session.warn(filter(None, [*result["warnings"], result["unsaved"]]))
     if result["problems"] or result["unsaved"]:
-        hint = damage_hint(result["directory"]) if result["problems"] else "conclave health"
+        hint = damage_hint(result) if result["problems"] else "conclave health"
         session.note(f"next: {session.safe_hint(hint)}")
         click.get_current_context().exit(Exit.PARTLY_DONE)
     if result["encrypted"]:
