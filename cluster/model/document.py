@@ -67,6 +67,7 @@ WarningCode: TypeAlias = Literal[
     "quota-near",
     "certificate-expiring",
     "mixed-versions",
+    "backup-checksums-only",
     "repair-paused",
     "repair-abandoned",
 ]

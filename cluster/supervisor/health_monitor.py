@@ -30,7 +30,13 @@ from conclave.cluster.model.state import State
 from conclave.cluster.settings.config import ClusterConfig
 from conclave.cluster.supervisor.health import ClusterFacts, Limits, MemberFacts, judge, of_members
 from conclave.cluster.supervisor.health_disks import EVERY_S, Disks
-from conclave.cluster.supervisor.health_warnings import Certificate, Database, Outlook, warnings_of
+from conclave.cluster.supervisor.health_warnings import (
+    Certificate,
+    Database,
+    Outlook,
+    of_verification,
+    warnings_of,
+)
 from conclave.cluster.supervisor.heartbeats import Heartbeats, apply_limit, recent
 from conclave.cluster.supervisor.readiness import Readiness
 from conclave.cluster.supervisor.situation import add_hints, situation_of
@@ -184,7 +190,8 @@ class HealthMonitor:
         outlook = self._outlook(facts, concerns)
         facts = self._remote.complete(facts) if self._remote else facts
         health = judge(facts, self.limits)
-        health["warnings"] = [*warnings_of(outlook), *concerns.warnings]
+        backups = of_verification(facts.name, facts.backups["verified"] if facts.backups else None)
+        health["warnings"] = [*warnings_of(outlook), *backups, *concerns.warnings]
         return health, facts, outlook
 
     @property

@@ -4,6 +4,7 @@
     quota-near             a database is close to its quota
     certificate-expiring   a certificate in use expires soon
     mixed-versions         the members run different versions of etcd
+    backup-checksums-only  the last verification had no key for the encrypted backups
 
 `cluster.management.repair` has two more, about automatic repairs.
 A fact that was not seen causes no warning. A warning changes the state only in `strictly`.
@@ -19,6 +20,7 @@ from typing import Final, NamedTuple
 from conclave.cluster.diagnosis.finding import percent
 from conclave.cluster.diagnosis.space import HALF_FULL, NEARLY_FULL
 from conclave.cluster.diagnosis.steps.situation import Space
+from conclave.cluster.model.backup import Verification
 from conclave.cluster.model.document import (
     HealthDocument,
     HealthReason,
@@ -26,7 +28,8 @@ from conclave.cluster.model.document import (
     WarningCode,
 )
 from conclave.cluster.model.expiry import Expiry
-from conclave.wording import format_size, listed
+from conclave.cluster.model.hints import for_cluster
+from conclave.wording import counted, format_size, listed
 
 LOW_FRACTION: Final = 0.1
 LOW_BYTES_MAX: Final = 10 << 30
@@ -102,10 +105,22 @@ def warnings_of(outlook: Outlook) -> list[HealthWarning]:
     ]
 
 
+def of_verification(cluster: str, result: Verification | None) -> list[HealthWarning]:
+    """The warning about the last verification of the scheduled backups, if there is one."""
+    if not (result and result["encrypted"]):
+        return []
+    files = counted(result["encrypted"], "encrypted file")
+    text = f"only the checksums of {files} of the backups were verified, because there was no key"
+    hint = for_cluster(cluster, "conclave snapshot verify --identity FILE")
+    return [_warning("backup-checksums-only", None, text, hint)]
+
+
 def strictly(health: HealthDocument) -> HealthDocument:
     """A copy in which each warning is also a reason, and degrades a healthy cluster."""
     reasons: list[HealthReason] = []
     for each in health.get("warnings", ()):
+        if each["code"] == "backup-checksums-only":  # the key belongs on another machine
+            continue
         reasons.append({"member": each["member"], "code": "warning", "text": each["text"]})
         if "hint" in each:
             reasons[-1]["hint"] = each["hint"]

@@ -113,11 +113,14 @@ groups:
           summary: The verification has found a damaged or missing backup.
           next: conclave snapshot ls
       - alert: ConclaveBackupUnverified
-        expr: time() - conclave_backup_last_verification_timestamp_seconds > 2 * 86400
+        # The first verification begins after 10 minutes. Until one completes, it has no metric.
+        expr: >-
+          time() - conclave_backup_last_verification_timestamp_seconds > 2 * 86400
+          or (conclave_backup_overdue unless conclave_backup_last_verification_timestamp_seconds)
         for: 30m
         labels: { severity: warning }
         annotations:
-          summary: The backups have not been verified for two days.
+          summary: The backups were never verified, or not for two days.
           next: conclave events --type backup.unverified; conclave snapshot verify
       - alert: ConclaveSlowDisk
         expr: histogram_quantile(0.99, rate(etcd_disk_wal_fsync_duration_seconds_bucket[1m])) > 0.1

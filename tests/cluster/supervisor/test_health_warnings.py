@@ -13,6 +13,7 @@ from conclave.cluster.supervisor.health_warnings import (
     Outlook,
     expired,
     nearly_full,
+    of_verification,
     strictly,
     warnings_of,
 )
@@ -163,3 +164,14 @@ def test_text_has_each_warning_once():
     assert health_lines(health)[1:] == [line, "  try: free some space (df -h '/my data')"]
     assert health_lines(strictly(health))[1:] == health_lines(health)[1:]
     assert status_lines(status_document(health=health))[1] == line
+
+
+def test_verification_without_the_key_is_a_warning_that_degrades_nothing():
+    warnings = of_verification("prod", {"encrypted": 3})
+
+    health = strictly({"state": "healthy", "reasons": [], "warnings": warnings})
+
+    assert "only the checksums of 3 encrypted files" in warnings[0]["text"]
+    assert warnings[0]["hint"] == "conclave snapshot verify --identity FILE -c prod"
+    assert (health["state"], health["reasons"]) == ("healthy", [])
+    assert of_verification("prod", {"encrypted": 0}) == of_verification("prod", None) == []
