@@ -12,7 +12,6 @@ sent to the page and never affect the supervisor.
 from __future__ import annotations
 
 import asyncio
-import os
 from collections import deque
 from collections.abc import Sequence
 from contextlib import suppress
@@ -25,6 +24,7 @@ from conclave.cluster.dashboard.drill_list import DrillList
 from conclave.cluster.dashboard.reports import Reports
 from conclave.cluster.management.http import decode, send_error, send_json
 from conclave.cluster.model.errors import BadRequest, ClusterError, Conflict
+from conclave.cluster.process import backup_credentials
 from conclave.transport.http1 import Request, Responder
 
 LINE_BYTES_MAX: Final = 1 << 20
@@ -149,7 +149,7 @@ class Drills:
                     stdout=asyncio.subprocess.PIPE,
                     stderr=asyncio.subprocess.STDOUT,
                     cwd=directory,
-                    env={**os.environ, "NO_COLOR": "1"},
+                    env={**backup_credentials.inheritable(), "NO_COLOR": "1"},
                     limit=LINE_BYTES_MAX,
                 )
         self._name, self._exit_code = wanted.name, None

@@ -14,6 +14,7 @@ from typing import IO, Any
 
 from conclave import syscalls
 from conclave.cluster.host.log_file import last_lines, plain_lines, size_of
+from conclave.cluster.process import backup_credentials
 from conclave.cluster.process.child import readable, wait_exit
 from conclave.cluster.process.password import environment_for
 
@@ -107,15 +108,16 @@ class Shell:
         Raises:
             CommandFailed: the shell cannot be run.
         """
+        given = self._environment
+        variables = backup_credentials.inheritable() if given is None else given
         own: dict[str, Any] = {
             "cwd": self._directory,
-            "env": self._environment,
+            "env": variables,
             "stdin": subprocess.DEVNULL,
             "stderr": subprocess.STDOUT,
             "start_new_session": True,
         }
         if self._password is not None:
-            variables = os.environ if self._environment is None else self._environment
             own["env"] = environment_for(text, variables, self._password)
         line = for_login_shell(text) if self._words[0] == "ssh" else text
         try:

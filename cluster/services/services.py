@@ -46,6 +46,7 @@ from conclave.cluster.model.service_settings.settings import (
 from conclave.cluster.model.service_settings.validation import SERVICES_MAX, validate
 from conclave.cluster.model.state import State, Trigger
 from conclave.cluster.probes.check import CheckFailed, ask
+from conclave.cluster.process import backup_credentials
 from conclave.cluster.process.attendant import OutsideOrder
 from conclave.cluster.process.attendant import enter as attend
 from conclave.cluster.process.forker import Fork
@@ -293,7 +294,7 @@ class Services(Processes[Service]):
         validate(settings)
         self._check_names(settings)
         group = self._admit(StoredService(settings, 0), known=False)
-        group.caller = dict(environment or {})
+        group.caller = backup_credentials.of_caller(environment or {})
         for service in group.own_replicas:
             service.caller = group.caller
         if start:
@@ -564,7 +565,8 @@ class Services(Processes[Service]):
             "PWD": service.settings.directory,
         }
         # Otherwise, what a Python program prints is in the log only when a buffer is full.
-        usual = {"PYTHONUNBUFFERED": "1", **os.environ, **service.caller}
+        caller = backup_credentials.of_caller(service.caller)  # the destination may have changed
+        usual = {"PYTHONUNBUFFERED": "1", **backup_credentials.inheritable(), **caller}
         if more:
             given = {**usual, **service.settings.environment, **more}
             return with_cluster(given, self._variables()) | own

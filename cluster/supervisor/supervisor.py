@@ -32,6 +32,7 @@ from conclave.cluster.members.inspection import Inspection
 from conclave.cluster.model.document import Exit, HealthDocument
 from conclave.cluster.model.errors import Conflict, WaitTimeout
 from conclave.cluster.model.state import State
+from conclave.cluster.process import backup_credentials
 from conclave.cluster.process.process import Processes, exit_document
 from conclave.cluster.process.restart_policy import Decision, decide
 from conclave.cluster.process.throttle import Throttle
@@ -99,6 +100,7 @@ class Supervisor(Processes[Node]):
         """`remote` is the view of a connected cluster; None = the cluster is not one."""
         super().__init__(events)
         self.config = config
+        backup_credentials.withhold_for(config.backup_to)
         self.nodes = Table(nodes)
         self._hooks = hooks
         self.faults = ActiveFaults(
@@ -131,6 +133,7 @@ class Supervisor(Processes[Node]):
     def use(self, config: ClusterConfig) -> None:
         """Take the settings that `up --rolling` has changed."""
         self.config = config
+        backup_credentials.withhold_for(config.backup_to)
         self.health.use(config)
 
     def _publish_faults(self, document: bytes) -> None:

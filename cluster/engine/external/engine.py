@@ -10,7 +10,6 @@ A drill times its faults to the millisecond, so `cluster.engine.target` polls mu
 from __future__ import annotations
 
 import asyncio
-import os
 import time
 from collections.abc import Callable
 from contextlib import suppress
@@ -30,6 +29,7 @@ from conclave.cluster.faults.fault import InjectedFault
 from conclave.cluster.model import external
 from conclave.cluster.model.errors import BadRequest, ClusterError, Conflict
 from conclave.cluster.observe.login import TIMEOUT_S
+from conclave.cluster.process import backup_credentials
 from conclave.cluster.process.attendant import Outside, OutsideOrder
 from conclave.cluster.process.zygote import ForkedChild
 from conclave.cluster.resources.node_config import NodeResources
@@ -75,7 +75,7 @@ class ExternalEngine(Engine, Generic[C]):
     def order_for(self, name: str, outside: Outside, suffix: str = "") -> OutsideOrder:
         """What an attendant needs to run commands for a member."""
         data, log = str(self._paths.data), str(self._paths.log(name))
-        return OutsideOrder(name + suffix, outside, data, dict(os.environ), log)
+        return OutsideOrder(name + suffix, outside, data, backup_credentials.inheritable(), log)
 
     def process_config(
         self,
