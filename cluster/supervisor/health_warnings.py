@@ -28,7 +28,6 @@ from conclave.cluster.model.document import (
     WarningCode,
 )
 from conclave.cluster.model.expiry import Expiry
-from conclave.cluster.model.hints import for_cluster
 from conclave.wording import counted, format_size, listed
 
 LOW_FRACTION: Final = 0.1
@@ -111,7 +110,7 @@ def of_verification(cluster: str, result: Verification | None) -> list[HealthWar
         return []
     files = counted(result["encrypted"], "encrypted file")
     text = f"only the checksums of {files} of the backups were verified, because there was no key"
-    hint = for_cluster(cluster, "conclave snapshot verify --identity FILE")
+    hint = f"conclave snapshot verify --identity FILE -c {cluster}"
     return [_warning("backup-checksums-only", None, text, hint)]
 
 
