@@ -7,7 +7,13 @@ from pathlib import Path
 from typing import NamedTuple
 
 from conclave.cluster.client.client import ClusterClient
-from conclave.cluster.directories.known_clusters import describe, guards_writes, stored_capabilities
+from conclave.cluster.directories.known_clusters import (
+    describe,
+    guards_writes,
+    is_ephemeral,
+    stored_capabilities,
+)
+from conclave.cluster.directories.removal import is_half_wiped
 from conclave.cluster.model.errors import ClusterError
 from conclave.cluster.operations.members.change import Changes
 from conclave.cluster.operations.stores import aside, intent
@@ -60,8 +66,8 @@ def unsaved_writes(name: str) -> str | None:
 
 
 def prepare_wipe(name: str, *, allow_data_loss: bool) -> None:
-    """Check that the backups of a cluster have its writes, and keep how far a stopped one has come.
-    A supervisor does both again when it is told to wipe.
+    """Check that the backups of a cluster have its writes, and keep how far it has come. A
+    supervisor does both again when it is told to wipe, unless it hangs.
 
     Raises:
         Conflict: they lack some.
@@ -71,11 +77,13 @@ def prepare_wipe(name: str, *, allow_data_loss: bool) -> None:
     data = (known := describe(name)).directory
     is_guarded = guards_writes(known) and not allow_data_loss
     location = shortfall.scheduled_location(data) if is_guarded else None
-    if known.state != "running":
-        stored = wipe.stored_revision(data) if stored_capabilities(known).runs_members else None
+    is_running = known.state == "running"
+    has_stores = stored_capabilities(known).runs_members and not is_running
+    stored = wipe.stored_revision(data) if has_stores else None
+    if not (is_ephemeral(known) or is_half_wiped(data)):
         shortfall.remember_shortfall(name, data, stored or 0)
-        if location:
-            wipe.check_stopped(name, data, location, stored)
+    if location and not is_running:
+        wipe.check_stopped(name, data, location, stored)
     elif location and not _has_saved_all(name):
         wipe.check_running(name, data, location)
 
