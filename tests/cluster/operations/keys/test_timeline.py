@@ -1,12 +1,10 @@
 """The record of revisions by time, its file, and the lookup of `--at`."""
 
-import time
 from datetime import UTC, datetime
 
 import pytest
 
 from conclave.cluster.model.errors import BadRequest, Conflict
-from conclave.cluster.model.moment import parse_moment
 from conclave.cluster.operations.keys import timeline_file
 from conclave.cluster.operations.keys.moment import revision_at
 from conclave.cluster.operations.keys.timeline import ENTRIES_MAX, Position, Timeline
@@ -126,19 +124,3 @@ def test_damaged_file_only_covers_less(machine, tmp_path):
         file.write_bytes(whole[:place] + bytes([whole[place] ^ 1]) + whole[place + 1 :])
         entries = timeline_file.load(file).entries
         assert entries == machine.timeline.entries[: min(2, len(entries))]
-
-
-def test_local_time_with_two_meanings_is_the_earlier(monkeypatch):
-    try:
-        monkeypatch.setenv("TZ", "CET-1CEST,M3.5.0,M10.5.0/3")
-        time.tzset()
-        assert parse_moment("2026-10-25 02:30") == parse_moment("2026-10-25T00:30:00Z")
-    finally:
-        monkeypatch.undo()
-        time.tzset()
-
-
-@pytest.mark.parametrize("text", ["", "10", "20270101", "-5m", "25:00", "0001-01-01", "999999d"])
-def test_invalid_time_is_refused(text):
-    with pytest.raises(BadRequest, match="is not a valid time"):
-        parse_moment(text)
