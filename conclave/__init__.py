@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from conclave.cluster.model.errors import Held as Held
     from conclave.cluster.model.errors import Inconsistent as Inconsistent
     from conclave.cluster.model.errors import NoSuchNode as NoSuchNode
+    from conclave.cluster.model.errors import NotExact as NotExact
     from conclave.cluster.model.errors import NotReady as NotReady
     from conclave.cluster.model.errors import NotRunning as NotRunning
     from conclave.cluster.model.errors import OutcomeUnknown as OutcomeUnknown
@@ -44,8 +45,8 @@ _MODULES = {
     "conclave.tools.api.async_cluster": "AsyncCluster",
     "conclave.cluster.settings.config": "ClusterConfig",
     "conclave.cluster.model.errors": (
-        "BadRequest ClusterError Conflict Degraded Forbidden Held Inconsistent NoSuchNode NotReady "
-        "NotRunning OutcomeUnknown PartlyDone PortHeld StartFailed Stopping WaitTimeout"
+        "BadRequest ClusterError Conflict Degraded Forbidden Held Inconsistent NoSuchNode NotExact "
+        "NotReady NotRunning OutcomeUnknown PartlyDone PortHeld StartFailed Stopping WaitTimeout"
     ),
     "conclave.cluster.settings.tls": "ClusterTls",
     "conclave.tools.drill.errors": "NoLoad NotSteady",

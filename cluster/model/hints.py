@@ -1,4 +1,4 @@
-"""Adapts the commands of a hint to their cluster, so that they do no harm. Pure.
+"""Quotes the commands of a hint, and adapts them to their cluster, so that they do no harm. Pure.
 
 Without `-c`, `conclave up` starts the cluster `default`, and other commands may reach it.
 `conclave down` deletes the data of an ephemeral cluster.
@@ -7,6 +7,8 @@ Without `-c`, `conclave up` starts the cluster `default`, and other commands may
 from __future__ import annotations
 
 import re
+import shlex
+from collections.abc import Iterable
 
 AS_ROOT = "run the command again with --user root"
 """The hint if a real etcd refuses a request of the supervisor."""
@@ -58,3 +60,20 @@ def for_repetition(cluster: str, hint: str) -> str:
 def free_connections_hint(node: str, port: int) -> str:
     """The hint for a node at its limit of client connections."""
     return f"conclave restart {node}  # closes them; `ss -tnp dport = :{port}` shows their programs"
+
+
+def joined(words: Iterable[str]) -> str:
+    """A command line for a POSIX shell, in printable characters."""
+    return " ".join(map(quoted, words))
+
+
+def quoted(word: str) -> str:
+    """A word for a shell. Unprintable bytes need the quoting of POSIX.1-2024, as in `$'\\377'`.
+
+    Commands in a word are escaped too, because the adaptation of hints would change them.
+    """
+    if word.isprintable() and not any(part in word for part in ("##", "::", "conclave ")):
+        return shlex.quote(word)
+    content = word.encode(errors="surrogateescape")
+    plain = (chr(b) if 32 < b < 127 and b not in b"\\'#:" else f"\\{b:03o}" for b in content)
+    return f"$'{''.join(plain)}'"

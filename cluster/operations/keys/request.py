@@ -2,13 +2,10 @@
 
 from __future__ import annotations
 
-import shlex
-from collections.abc import Iterable
-
 import msgspec
 
 from conclave.cluster.kubernetes.layout import DEFAULT_PREFIX, NAMESPACES, Layout
-from conclave.cluster.model.restored_keys import as_bytes
+from conclave.cluster.model.hints import joined
 from conclave.cluster.operations.params import RestoreKeys
 from conclave.node.machine.interval import prefix_range
 
@@ -137,19 +134,3 @@ def request_of(params: RestoreKeys, connection: tuple[str, ...] = ()) -> Request
         skip_hash_check=params.skip_hash_check,
         connection=connection,
     )
-
-
-def joined(words: Iterable[str]) -> str:
-    """A command line for a POSIX shell, in printable characters."""
-    return " ".join(map(quoted, words))
-
-
-def quoted(word: str) -> str:
-    """A word for a shell. Unprintable bytes need the quoting of POSIX.1-2024, as in `$'\\377'`.
-
-    Commands in a word are escaped too, because the adaptation of hints would change them.
-    """
-    if word.isprintable() and not any(part in word for part in ("##", "::", "conclave ")):
-        return shlex.quote(word)
-    plain = (chr(b) if 32 < b < 127 and b not in b"\\'#:" else f"\\{b:03o}" for b in as_bytes(word))
-    return f"$'{''.join(plain)}'"

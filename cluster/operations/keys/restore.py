@@ -29,7 +29,7 @@ from conclave.cluster.model.errors import (
     OutcomeUnknown,
     PartlyDone,
 )
-from conclave.cluster.model.hints import NOSPACE
+from conclave.cluster.model.hints import NOSPACE, joined
 from conclave.cluster.model.restored_keys import (
     OUTCOMES,
     WRITTEN,
@@ -49,7 +49,7 @@ from conclave.cluster.operations.keys.objects.parent import NAMED_MAX
 from conclave.cluster.operations.keys.objects.review import Review
 from conclave.cluster.operations.keys.objects.selected import SelectionReview
 from conclave.cluster.operations.keys.plan import Keys, Plan, Tally, Write, key_of, listed
-from conclave.cluster.operations.keys.request import Request, joined
+from conclave.cluster.operations.keys.request import Request
 from conclave.cluster.operations.keys.sources import Compacted, History, Snapshot, Source
 from conclave.cluster.operations.keys.writer import (
     Limits,

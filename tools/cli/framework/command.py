@@ -17,11 +17,13 @@ from typing import TYPE_CHECKING, Any, TypeVar
 import click
 from click.shell_completion import shell_complete
 
+from conclave.cluster.model.errors import NotExact
 from conclave.tools.cli.framework.chosen_cluster import DEFAULT, checked_name
 from conclave.tools.cli.framework.completion import complete_cluster
 from conclave.tools.cli.framework.errors import (
     PROGRAM,
     exit_code_after,
+    failure_behind,
     usage_failure,
 )
 from conclave.tools.cli.framework.exit import Exit, Failure, UsageMistake
@@ -206,6 +208,16 @@ class Command(Settable):
             return super().invoke(ctx)
         except UsageMistake as mistake:
             raise click.UsageError(str(mistake), ctx) from mistake
+        except (NotExact, Failure) as error:
+            session = ctx.ensure_object(Session)
+            if (failure := failure_behind(error, session)).socket_code != NotExact.code:
+                raise
+            from conclave.tools.cli.framework.candidates import add_commands
+
+            add_commands(failure, ctx, session)
+            if failure is error:
+                raise
+            raise failure from error
 
     def option_sections(self) -> dict[str, list[click.Parameter]]:
         """The command's own options by heading, in the order of `--help`."""
@@ -385,6 +397,7 @@ class Root(Settable, Group):
     def run(self, arguments: list[str]) -> int:
         """Run a command line, and return its exit code, also after an error."""
         session = Session(json=asks_for_json(arguments))
+        session.arguments = tuple(arguments)
         try:
             with self.context_of(arguments, session) as ctx:
                 self.invoke(ctx)

@@ -88,6 +88,8 @@ class Failure(Exception):
         self.hint = hint
         self.data = dict(data or {})
         self.socket_code = socket_code
+        self.choices: list[str] = []
+        """Complete commands of which the user chooses one. They replace `hint`."""
 
 
 class UsageMistake(Exception):

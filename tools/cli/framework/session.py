@@ -36,6 +36,8 @@ class Session:
     def __init__(self, *, json: bool = False, cluster: str | None = None) -> None:
         self.json = json
         self.cluster = cluster
+        self.arguments: tuple[str, ...] = ()
+        """The command line as it was typed, without the program. It may have a password."""
         self.chosen = ""
         """The cluster on which the command acts; "" = none so far."""
         self.call_login: tuple[str, str] | None = None
@@ -190,7 +192,7 @@ class Session:
 
     def fail(self, failure: Failure) -> None:
         """Print a failure on stderr."""
-        failure.hint = self.safe_hint(failure.hint)
+        failure.hint = failure.choices[0] if failure.choices else self.safe_hint(failure.hint)
         failure.cause, self._guess = "\n".join(filter(None, (failure.cause, self._guess))), ""
         if self.json:
             text = encode(error_document(failure))
@@ -291,9 +293,8 @@ def report_lines(label: str, message: str, failure: Failure, paint: Paint) -> li
     if failure.cause:
         causes = map(printable, failure.cause.expandtabs(4).splitlines())
         lines += [f"  {paint('cause:', 'dim')} {line}" for line in causes]
-    if failure.hint:
-        lines.append(f"  {paint('try:', 'dim')} {one_line(failure.hint)}")
-    return lines
+    hints = failure.choices or filter(None, [failure.hint])
+    return [*lines, *(f"  {paint('try:', 'dim')} {one_line(hint)}" for hint in hints)]
 
 
 def one_line(text: str) -> str:

@@ -18,8 +18,8 @@ from typing import NamedTuple
 from conclave.cluster.kubernetes.definition import Definition, read_definition
 from conclave.cluster.kubernetes.layout import DEFINITIONS, Layout, Place, directory_defined_by
 from conclave.cluster.kubernetes.stored import Stored, read_stored
+from conclave.cluster.model.hints import joined
 from conclave.cluster.operations.keys.plan import Omission
-from conclave.cluster.operations.keys.request import joined
 from conclave.cluster.operations.keys.sources import History, Source
 from conclave.node.machine.interval import prefix_range
 

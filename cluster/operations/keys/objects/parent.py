@@ -22,7 +22,8 @@ from conclave.cluster.kubernetes.layout import (
 )
 from conclave.cluster.kubernetes.stored import read_stored
 from conclave.cluster.model.errors import BadRequest, Conflict
-from conclave.cluster.operations.keys.request import Request, joined
+from conclave.cluster.model.hints import joined
+from conclave.cluster.operations.keys.request import Request
 from conclave.cluster.operations.keys.sources import History
 from conclave.node.machine.interval import prefix_range
 from conclave.node.proto import kv_pb2

@@ -13,13 +13,14 @@ from typing import Final
 
 from conclave.cluster.kubernetes.layout import DEFINITIONS, NAMESPACES, SERVICES, Layout, Place
 from conclave.cluster.kubernetes.stored import Stored, is_encrypted, read_stored
+from conclave.cluster.model.hints import joined
 from conclave.cluster.operations.keys.objects.collector import Collector
 from conclave.cluster.operations.keys.objects.definitions import Definitions
 from conclave.cluster.operations.keys.objects.owners import Owners
 from conclave.cluster.operations.keys.objects.parent import NAMED_MAX, Parent, has_namespaces
 from conclave.cluster.operations.keys.objects.services import Addresses, addresses_of, clashes
 from conclave.cluster.operations.keys.plan import Omission, Write
-from conclave.cluster.operations.keys.request import Request, joined
+from conclave.cluster.operations.keys.request import Request
 from conclave.cluster.operations.keys.sources import History, Source, if_permitted
 from conclave.node.machine.interval import prefix_range
 from conclave.node.proto import kv_pb2

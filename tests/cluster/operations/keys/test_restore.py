@@ -12,8 +12,9 @@ from conclave.cluster.model.errors import (
     OutcomeUnknown,
     PartlyDone,
 )
+from conclave.cluster.model.hints import quoted
 from conclave.cluster.operations.keys import sources, writer
-from conclave.cluster.operations.keys.request import Request, quoted
+from conclave.cluster.operations.keys.request import Request
 from conclave.cluster.operations.keys.restore import KeyRestore
 from conclave.cluster.operations.keys.spool import Spool
 from conclave.node.client.etcd_client import AnswerLost, CallFailed, EtcdClient
