@@ -296,7 +296,8 @@ def _is_superseded(wanted: ClusterConfig, running: ClusterConfig, data: Path) ->
     fallback = read_fallback(data / "cluster.json")
     if fallback is None or not fallback.is_due or wanted.ephemeral:
         return False
-    return bool(changes_back(running, wanted)) or wanted.seed_path != running.seed_path
+    same_seed = (wanted.seed_path, wanted.seed_state) == (running.seed_path, running.seed_state)
+    return bool(changes_back(running, wanted)) or not same_seed
 
 
 def _await_ready(paths: ClusterPaths, deadline: Deadline) -> None:

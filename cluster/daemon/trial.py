@@ -18,6 +18,7 @@ from conclave.cluster.model.errors import ClusterError
 from conclave.cluster.resources.ports import recall, remember
 from conclave.cluster.resources.served_nodes import read_served
 from conclave.cluster.settings.config import (
+    OF_SEED_STATE,
     ClusterConfig,
     ClusterPaths,
     Fallback,
@@ -86,6 +87,7 @@ class Trial:
             forgotten = dict.fromkeys(("seed_path", "seed_digest", "etcd_path"), "")
             options = dict.fromkeys(("keep_revisions", "skip_hash_check"), False)
             settings = {**self._fallback.settings, **forgotten, **options}
+            settings |= dict.fromkeys(OF_SEED_STATE)
             self._record(self._fallback._replace(settings=settings))
 
     def end(self) -> None:
@@ -114,9 +116,8 @@ def roll_back(paths: ClusterPaths) -> None:
 
 def may_begin_again(wanted: ClusterConfig, stored: ClusterConfig, paths: ClusterPaths) -> bool:
     """Whether another size, engine or snapshot is wanted for a cluster that never had data."""
-    same = all(
-        getattr(wanted, name) == getattr(stored, name) for name in ("nodes", "engine", "seed_path")
-    )
+    names = ("nodes", "engine", "seed_path", *OF_SEED_STATE)
+    same = all(getattr(wanted, name) == getattr(stored, name) for name in names)
     if same or (stored.seed_path and not wanted.seed_path) or not paths.started.exists():
         return False
     stores = (*paths.data.glob("n*/db*"), *paths.saved.glob("*"), *paths.aside.glob("*"))

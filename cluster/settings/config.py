@@ -154,7 +154,7 @@ class ClusterConfig(ClusterLimits):
     seed_digest: str = ""
     """SHA-256 of that file, stored when the cluster is created."""
     seed_at: str | None = None
-    """Start with the state of those backups at this time, instead of the newest."""
+    """Start with the state of those backups at this time, such as `10m`, instead of the newest."""
     seed_revision: int | None = None
     """Start with their state at this revision."""
     seed_history: str | None = None
@@ -243,6 +243,7 @@ class ClusterConfig(ClusterLimits):
         read_metrics_listen(self.metrics_listen)
         require_text("snapshot", self.seed_path)
         require_text("--identity", self.seed_identity)
+        self._check_seed_state()
         require_text("etcd", self.etcd_path)
         self.check_limits()
 
@@ -257,10 +258,26 @@ class ClusterConfig(ClusterLimits):
             "with --engine etcd, --listen requires --client-cert-auth or --open-to-network",
         )
 
+    def _check_seed_state(self) -> None:
+        _require(
+            bool(self.seed_path) or self.seed_state == (None, None, None),
+            "--at, --rev and --history require --from-snapshot",
+        )
+        _require(
+            self.seed_at is None or self.seed_revision is None,
+            "--at and --rev are mutually exclusive",
+        )
+        _require(self.seed_revision is None or self.seed_revision > 0, "--rev must be at least 1")
+
     def _check_backups(self) -> None:
         require_text("--backup-to", self.backup_to)
         backups.check_schedule(self.backup_every_ms, self.backup_keep, self.backup_lag_ms)
         backups.check_location(self.backup_to, is_required=bool(self.backup_every_ms))
+
+    @property
+    def seed_state(self) -> tuple[str | None, int | None, str | None]:
+        """The values of `OF_SEED_STATE`."""
+        return self.seed_at, self.seed_revision, self.seed_history
 
     @property
     def capabilities(self) -> Capabilities:
@@ -694,6 +711,7 @@ def settle(wanted: ClusterConfig, stored: ClusterConfig | None) -> ClusterConfig
         wanted,
         first_leader=stored.first_leader,
         seed_digest=stored.seed_digest,
+        **{name: getattr(stored, name) for name in OF_SEED_STATE},
         keep_revisions=stored.keep_revisions,
         port_base=wanted.port_base or stored.port_base,
     )

@@ -56,7 +56,7 @@ from conclave.cluster.model.document import (
 from conclave.cluster.model.errors import BadRequest, NoSuchNode, NotRunning, WaitTimeout
 from conclave.cluster.model.external import known_endpoints
 from conclave.cluster.model.link_selector import is_link
-from conclave.cluster.model.moment import with_zone
+from conclave.cluster.model.moment import pinned, with_zone
 from conclave.cluster.model.params import parse_params
 from conclave.cluster.model.reconfigured import Reconfigured
 from conclave.cluster.model.recovery import Recovery
@@ -129,12 +129,15 @@ class Cluster(Nodes):
 
         Raises:
             StartFailed, WaitTimeout, Held, PortHeld: as `launch`.
+            NotExact: the backups in `seed_path` do not have that state exactly.
         """
         if name is None:
             own = f"python-{os.getpid()}-{next(NUMBERS)}"
             name = own if settings.get("ephemeral") else "default"
         if settings.get("ephemeral"):
             settings.setdefault("unsafe_no_fsync", True)
+        if isinstance(settings.get("seed_at"), str):
+            settings["seed_at"] = pinned(settings["seed_at"])
         engine, leader_loss = settings.get("engine", "conclave"), settings.get("leader_loss")
         usual = default_config(name, engine, leader_loss)
         if nodes is None:
@@ -602,6 +605,10 @@ class Cluster(Nodes):
             skip_hash_check: accept a file without a checksum.
             disable_auth: accept a backup that turns authentication off.
             dry_run: only check the backup, and return the warnings.
+
+        Raises:
+            NotExact: that state is not known exactly. Call again with the `revision` and the
+                `history` of one of `data["candidates"]`.
         """
         given = {
             "path": _backup(path),
@@ -674,6 +681,7 @@ class Cluster(Nodes):
             dry_run: only return what would change.
 
         Raises:
+            NotExact: as for `restore_snapshot`. A candidate's `source` is the `snapshot` to give.
             PartlyDone: some keys were not written. `data` has the fields of the result.
         """
         given = {

@@ -83,7 +83,7 @@ def test_members_that_change_during_a_trial_stay(trial: Trial, paths: ClusterPat
 def test_first_start_forgets_its_snapshot_only_if_that_has_failed(
     paths: ClusterPaths, lock: Claim, is_refused: bool, kept: str
 ) -> None:
-    trial, first = Trial(paths), replace(NEW, seed_path="/backup")
+    trial, first = Trial(paths), replace(NEW, seed_path="/backup", seed_revision=7)
     trial.begin_first(first)
     trial.save(first, IDENTITY)
 
@@ -91,7 +91,15 @@ def test_first_start_forgets_its_snapshot_only_if_that_has_failed(
         trial.refuse_snapshot()
     trial.end()
 
-    assert load(paths.config) == (ClusterConfig(port_base=5_000, seed_path=kept), IDENTITY)
+    usual = ClusterConfig(port_base=5_000, seed_path=kept, seed_revision=7 if kept else None)
+    assert load(paths.config) == (usual, IDENTITY)
+
+
+def test_cluster_without_data_takes_another_state_of_its_source(paths: ClusterPaths) -> None:
+    create_record(paths, OLD.names)
+    stored = replace(OLD, seed_path="/backup", seed_revision=7)
+
+    assert may_begin_again(replace(stored, seed_revision=6), stored, paths)
 
 
 def test_only_a_cluster_without_data_takes_another_size(paths: ClusterPaths) -> None:

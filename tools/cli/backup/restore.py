@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 from collections.abc import Mapping
 from pathlib import Path
-from shlex import quote
 from typing import Any, cast
 
 from msgspec.structs import replace
@@ -13,13 +12,15 @@ from msgspec.structs import replace
 from conclave.cluster.directories.known_clusters import describe
 from conclave.cluster.model.backup import LATEST, RestoredSnapshot, is_s3
 from conclave.cluster.model.errors import BadRequest, NoCluster
+from conclave.cluster.model.hints import joined
+from conclave.cluster.model.moment import pinned
 from conclave.cluster.model.recovery import has_done
 from conclave.cluster.operations.backups.catalogue import directory_of
 from conclave.cluster.operations.entry import Operations
 from conclave.cluster.operations.params import EXCLUSIVE_BUMP, RestoreSnapshot
 from conclave.tools.cli.backup.output import contents_text, result_lines, working
 from conclave.tools.cli.backup.resumption import resumed_result
-from conclave.tools.cli.backup.source import absolute, state_params, stream_of
+from conclave.tools.cli.backup.source import absolute, state_params, state_words, stream_of
 from conclave.tools.cli.deletion import confirm
 from conclave.tools.cli.external.machine_plan import machine_lines, needs_plan
 from conclave.tools.cli.framework.chosen_cluster import connect, is_guess
@@ -103,12 +104,14 @@ def _params(file: str, given: Mapping[str, Any]) -> RestoreSnapshot:
 
 
 def _no_cluster(name: str, params: RestoreSnapshot) -> Failure:
-    """A new cluster begins with the newest state. It can then be restored to an earlier one."""
+    """The hint creates the cluster with the same state."""
     source = directory_of(name, describe(name).directory) if params.path == LATEST else params.path
-    create = f"up --from-snapshot {quote(source)}"
-    create += f" --identity {quote(params.identity)}" if params.identity else ""
-    hint = f"conclave ls, or {command_for(name, create)}"
-    hint += ", then this command again" * bool(params.at or params.revision)
+    at = params.at and pinned(params.at)
+    words = ["up", "--from-snapshot", source]
+    words += state_words(at, params.revision, params.history, params.identity)
+    words += ["--keep-revisions"] if params.bump == 0 else []
+    words += ["--skip-hash-check"] if params.skip_hash_check else []
+    hint = command_for(name, joined(words))
     return Failure(
         f"cluster {name!r} does not exist",
         code=Exit.NOT_RUNNING,

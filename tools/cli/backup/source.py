@@ -58,6 +58,14 @@ def state_params(options: Mapping[str, Any]) -> dict[str, Any]:
     }
 
 
+def state_words(
+    at: str | None, revision: int | None, history: str | None, identity: str | None
+) -> list[str]:
+    """`state_options` with these values, for the command of a hint."""
+    given = {"--at": at, "--rev": revision, "--history": history, "--identity": identity}
+    return [word for flag, value in given.items() if value for word in (flag, str(value))]
+
+
 def snapshot_param(options: Mapping[str, Any]) -> str | None:
     """The parameter for the `--from` of a command on keys."""
     snapshot: str | None = options["snapshot"]

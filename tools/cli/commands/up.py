@@ -16,9 +16,11 @@ from conclave.cluster.directories.missing import location_warnings
 from conclave.cluster.host import exit_message, systemd
 from conclave.cluster.model.backup import BackupState
 from conclave.cluster.model.document import StatusDocument
-from conclave.cluster.model.hints import NOSPACE, for_cluster
-from conclave.cluster.settings.config import OF_BACKUPS, ClusterConfig, paths_of
+from conclave.cluster.model.errors import BadRequest
+from conclave.cluster.model.hints import NOSPACE, for_cluster, joined
+from conclave.cluster.settings.config import OF_BACKUPS, ClusterConfig, load, paths_of
 from conclave.progress import also_listening
+from conclave.tools.cli.backup.source import state_words
 from conclave.tools.cli.framework.chosen_cluster import created_name
 from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.exit import Exit, Failure
@@ -98,6 +100,7 @@ def up_command(ctx: click.Context, /, **options: Any) -> None:
     def announce() -> None:
         backup, warnings = (None, []) if launched.already_up else loaded_backup(config, status)
         warnings += ignored_snapshot(config) if options["seed_path"] else []
+        warnings += ignored_state(config, status)
         warnings += [*displaced, *(changed["warnings"] if changed else ())]
         if not any(NOSPACE in text for text in warnings):  # after a new quota, the hint differs
             warnings += alarm_warnings(status)
@@ -124,14 +127,14 @@ def check_not_latest(name: str, seed_path: str | None) -> None:
     """The cluster remembers its source, and `latest` would soon stand for another."""
     if not means_latest(seed_path):
         return
-    from conclave.cluster.operations.backups.catalogue import choose_latest, listing
+    from conclave.cluster.operations.backups.catalogue import WITHOUT_DIRECTORY, directory_of
 
-    _, warnings = choose_latest(name, found := listing(name))
+    if not (directory := directory_of(name, describe(name).directory)):
+        raise BadRequest(f"cluster {name!r} has no scheduled backups", hint=WITHOUT_DIRECTORY)
     raise Failure(
         "--from-snapshot requires a file or a directory, not latest",
         code=Exit.USAGE,
-        cause="\n".join(warnings),
-        hint=f"rerun this command with --from-snapshot {quote(found['directory'])}",
+        hint=f"rerun this command with --from-snapshot {quote(directory)}",
     )
 
 
@@ -206,6 +209,19 @@ def loaded_backup(
         schedule += " --backup-encrypt-to KEY" * bool(config.seed_identity)
         warnings.append(f"this cluster takes no backups; try: {command_for(config.name, schedule)}")
     return backup, warnings
+
+
+def ignored_state(config: ClusterConfig, status: StatusDocument) -> list[str]:
+    """A warning if `--at`, `--rev` or `--history` differ from those that created the cluster."""
+    stored = load(Path(status["directory"], "cluster.json")) if any(config.seed_state) else None
+    if stored is None or stored[0].seed_state == config.seed_state:
+        return []
+    words = ["conclave", "snapshot", "restore", config.seed_path]
+    words += state_words(*config.seed_state, config.seed_identity or None)
+    return [
+        "the cluster already has data, so --at, --rev and --history were ignored; to replace the "
+        f"data: {joined([*words, '-c', config.name])}"
+    ]
 
 
 def ignored_snapshot(config: ClusterConfig) -> list[str]:

@@ -11,6 +11,7 @@ import click
 from conclave.cluster.client.launch import with_absolute_directory
 from conclave.cluster.client.stored import stored_cluster
 from conclave.cluster.model.errors import BadRequest
+from conclave.cluster.model.moment import pinned
 from conclave.cluster.model.state import RestartPolicy
 from conclave.cluster.settings.config import (
     ANY_PORTS,
@@ -271,7 +272,6 @@ def cluster_config(
         "first_leader": options["first_leader"],
         "transport": options["transport"],
         "seed_path": options["seed_path"],
-        **{name: options[name] for name in OF_SEED_STATE},
         "seed_identity": options["seed_identity"],
         "keep_revisions": options["keep_revisions"] or None,
         "skip_hash_check": options["skip_hash_check"] or None,
@@ -296,15 +296,25 @@ def cluster_config(
         chosen |= leader_loss_settings(engine, options["leader_loss"])
     chosen |= chosen_ticks(options, base.tick_ms)
     chosen |= chosen_backups(options, base)
+    chosen |= chosen_seed_state(options, preset)
     wanted = replace(base, tls=chosen_tls(options, base.tls), **chosen)
     of_seed = {"keep_revisions", "skip_hash_check", "seed_identity"}
     if not wanted.seed_path and of_seed & (chosen.keys() - preset):
         text = "--identity, --keep-revisions and --skip-hash-check require --from-snapshot"
         raise click.UsageError(text)
-    if not wanted.seed_path and {*OF_SEED_STATE} & (chosen.keys() - preset):
-        raise click.UsageError("--at, --rev and --history require --from-snapshot")
     check_backups(wanted, base)
     return wanted
+
+
+def chosen_seed_state(options: Mapping[str, Any], preset: Collection[str]) -> dict[str, Any]:
+    """The fields of `OF_SEED_STATE`. They replace the stored ones together, or not at all."""
+    state = {name: options[name] for name in OF_SEED_STATE}
+    typed = {name for name, value in state.items() if value is not None and name not in preset}
+    if not (typed or options["seed_path"]):
+        return {}
+    if typed & (moment := {"seed_at", "seed_revision"}):  # either replaces a preset of the other
+        state |= dict.fromkeys(moment - typed)
+    return state | ({} if state["seed_at"] is None else {"seed_at": pinned(state["seed_at"])})
 
 
 def size_of(options: Mapping[str, Any]) -> int | None:
