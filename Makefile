@@ -123,7 +123,7 @@ test-languages: compile
 ##@ Search for bugs in conclave
 .PHONY: sim sim-coverage sim-determinism sim-mutants
 .PHONY: differential drills busy-kills operations operations-connected operations-backups
-.PHONY: operations-members test-site recoveries stalls blind-test repair-test fuzz
+.PHONY: operations-times operations-members test-site recoveries stalls blind-test repair-test fuzz
 
 # The argument is the default number of seeds.
 SEED_RANGE = --seeds $(or $(SEEDS),$1) --first $(or $(FIRST),0)
@@ -192,6 +192,12 @@ test-site: compile $(or $(ETCD),$(ETCDS)) $(if $(shell command -v containerd),,.
 operations-backups: compile etcd
 	$(MODULE) tests.operations --backups --etcd $(SLOW_ETCD) --jobs $(JOBS) \
 		$(if $(SEED),--seed $(SEED)) --seeds $(or $(SEEDS),100) $(FIRST:%=--first %)
+
+## operations-times: Ask for 2,000 past states [SEED SEEDS FIRST JOBS ETCD CONCLAVE KEEP]
+operations-times: compile etcd
+	$(MODULE) tests.operations --times --etcd $(SLOW_ETCD) --jobs $(JOBS) \
+		$(if $(SEED),--seed $(SEED)) $(call SEED_RANGE,15) $(KEEP:%=--keep %) \
+		$(CONCLAVE:%=--conclave %) $(TIMEOUT:%=--timeout %)
 
 ## recoveries: Interrupt 100 recoveries of a lost quorum, on both engines [SEEDS]
 recoveries: compile

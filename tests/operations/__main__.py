@@ -8,6 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 from random import Random
 
 from tests.operations.sequence import PROGRAM, run_sequence
+from tests.operations.times import summary
 from tests.site.requirements import unmet_requirements
 
 TARGETS = {"own": "operations", "site": "test-site"}
@@ -18,6 +19,8 @@ def kind_of(options: argparse.Namespace) -> str:
         return "site" if options.site else "members"
     if options.connect:
         return "connected"
+    if options.times:
+        return "times"
     return "backups" if options.backups else "own"
 
 
@@ -44,6 +47,13 @@ def main() -> int:
     parser.add_argument("--members", action="store_true", help="with --connect: act on members")
     parser.add_argument("--site", action="store_true", help="with --members: on real machines")
     parser.add_argument("--backups", action="store_true", help="restore recorded changes")
+    parser.add_argument("--times", action="store_true", help="ask for states at random times")
+    parser.add_argument(
+        "--keep",
+        type=os.path.abspath,
+        metavar="DIR",
+        help="with --times: keep the files of each sequence that has a bad query",
+    )
     parser.add_argument("--seeds", type=int, default=300, help="number of sequences")
     parser.add_argument("--first", type=int, default=0, help="first seed")
     parser.add_argument("--seed", type=int, nargs="+", help="run these, and print each script")
@@ -54,13 +64,18 @@ def main() -> int:
     kind = kind_of(options)
     if kind == "site" and (unmet := unmet_requirements()):
         sys.exit(unmet)
+    if options.keep:
+        os.environ[summary.KEEP] = options.keep
+    scripts: list[str] = []
 
     def passes(seed: int) -> bool:
         began = time.monotonic()
         etcd = etcd_of(seed, options)
         outcome = run_sequence(seed, options.timeout, options.conclave, etcd, kind)
         verdict = "passed" if outcome.has_passed else "failed"
-        script = outcome.script if options.seed or not outcome.has_passed else ""
+        scripts.append(outcome.script)
+        is_shown = options.seed or not outcome.has_passed
+        script = outcome.script if is_shown else summary.refusals_in(outcome.script)
         sys.stdout.write(f"# seed {seed} {verdict} in {time.monotonic() - began:.0f} s\n{script}")
         sys.stdout.flush()
         return outcome.has_passed
@@ -72,6 +87,11 @@ def main() -> int:
     if failed:
         target = TARGETS.get(kind, f"operations-{kind}")
         sys.stdout.write(f'# to repeat the others: make {target} SEED="{" ".join(failed)}"\n')
+    if kind == "times":
+        tally = summary.tally_in("".join(scripts))
+        sys.stdout.write(summary.text_of(tally))
+        if summary.refuses_too_often(tally):
+            return 1
     return 1 if failed else 0
 
 

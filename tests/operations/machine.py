@@ -1,6 +1,6 @@
 """Runs one sequence inside a sandbox.
 
-python -m tests.operations.machine own|connected|backups|members|site SEED TIMEOUT_S ETCD
+python -m tests.operations.machine own|connected|backups|times|members|site SEED TIMEOUT_S ETCD
 """
 
 import signal
@@ -12,6 +12,7 @@ from tests.operations.members import steps as members
 from tests.operations.plan import plan_of
 from tests.operations.recorded import steps as recorded
 from tests.operations.shell import Shell, Violation
+from tests.operations.times import steps as times
 from tests.site import members as site
 
 TIMEOUTS_MAX = 30
@@ -35,6 +36,7 @@ KINDS = {
     "own": follow,
     "connected": steps.follow,
     "backups": recorded.follow,
+    "times": times.follow,
     "members": members.follow,
     "site": site.follow,
 }

@@ -22,7 +22,7 @@ def run_sequence(
     seed: int, timeout_s: int, program: str = PROGRAM, etcd: str = "", kind: str = "own"
 ) -> Outcome:
     """`kind` is "own" for a cluster that conclave runs, "connected" for an external `etcd`,
-    "backups", "members", or "site" for the members on real machines."""
+    "backups", "times", "members", or "site" for the members on real machines."""
     sandbox = [sys.executable, "-m", "tests.site"] if kind == "site" else [SANDBOX]
     arguments = [kind, str(seed), str(timeout_s), etcd]
     machine = [sys.executable, "-m", "tests.operations.machine", *arguments]

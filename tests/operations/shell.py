@@ -4,6 +4,7 @@ import os
 import subprocess
 import tempfile
 from concurrent.futures import ThreadPoolExecutor
+from copy import copy
 from dataclasses import dataclass
 from pathlib import Path
 from shlex import quote
@@ -33,6 +34,7 @@ class Shell:
         self.findings: list[str] = []
         """The violations so far."""
         self._environment = dict(os.environ)
+        self._prefix = ""
 
     def report(self, violation: str) -> None:
         """Record a violation, once. The sequence goes on, and may find further ones."""
@@ -48,13 +50,20 @@ class Shell:
         self.script.append(f"unset {name}")
         del self._environment[name]
 
+    def in_home(self, name: str) -> "Shell":
+        """A shell of the same script whose commands run as on another machine."""
+        self.require(f"mkdir -p -m 700 disk/{name} run/{name}")
+        other = copy(self)
+        other._prefix = f"export XDG_DATA_HOME=$WORK/disk/{name} XDG_RUNTIME_DIR=$WORK/run/{name}; "
+        return other
+
     def query(self, line: str) -> Result:
         """Run a line, and leave it out of the script."""
         # A file, because a process that outlives the command would keep a pipe open.
         with tempfile.TemporaryFile("w+", errors="replace") as output:
             try:
                 code = subprocess.call(
-                    ["bash", "-c", f"{self._exports}; {line}"],
+                    ["bash", "-c", f"{self._exports}; {self._prefix}{line}"],
                     cwd=WORK,
                     env=self._environment,
                     stdin=subprocess.DEVNULL,
@@ -69,7 +78,8 @@ class Shell:
         return Result(line, code, "".join(lines).strip())
 
     def run(self, line: str, comment: str = "") -> Result:
-        self.script.append(f"{line}  # {comment}" if comment else line)
+        shown = f"({self._prefix}{line})" if self._prefix else line
+        self.script.append(f"{shown}  # {comment}" if comment else shown)
         return self._record(self.query(line))
 
     def require(self, line: str) -> None:

@@ -11,7 +11,7 @@ from conclave.node.client.etcd_client import ClientError, EtcdClient
 from conclave.node.proto import kv, rpc
 from tests.operations.connected.snapshot import buckets_of
 from tests.operations.plan import Dice
-from tests.operations.recorded.record import Record, keys_of
+from tests.operations.recorded.record import Key, Record, keys_of
 from tests.operations.shell import WORK, Shell, Violation
 from tests.support.host_loss import everything
 from tests.support.polling import pauses
@@ -19,6 +19,15 @@ from tests.support.polling import pauses
 COUNTER = b"counter"
 """Each transaction writes it, and is guarded by it. So a repetition has no effect."""
 SAMPLES = 3
+
+
+def keys_in(buckets: dict) -> dict[bytes, Key]:
+    """The keys of a snapshot at its last revision."""
+    live = {}
+    for place, stored in buckets[b"key"].items():
+        pair = kv.KeyValue.FromString(stored)
+        live[pair.key] = None if place[17:] or not pair.key else pair
+    return keys_of(filter(None, live.values()))
 
 
 def has_lease(client: EtcdClient, lease: int) -> bool:
@@ -41,7 +50,7 @@ class Cluster:
     def __init__(self, shell: Shell, setup: Setup, dice: Dice, etcd: str) -> None:
         self.shell, self.setup, self.dice, self._etcd = shell, setup, dice, etcd
         self.destination = "s3://backups/prod" if setup.is_remote else "backups"
-        self.identity = " --identity key.txt" * setup.is_encrypted
+        self.identity = " --identity key.txt" if setup.is_encrypted else ""
         self.record = Record(1)
         self.leases: dict[int, int] = {}
         """The TTLs of all that were granted."""
@@ -51,18 +60,24 @@ class Cluster:
         """The revisions that were compacted while no supervisor ran."""
         self._endpoints = ["127.0.0.1:23791"]
 
+    @property
+    def schedule(self) -> str:
+        setup = self.setup
+        options = f"--backup-every {setup.every} --backup-keep {setup.keep} --backup-lag 1s"
+        options += f" --backup-to {self.destination}"
+        if setup.is_encrypted:
+            options += ' --backup-encrypt-to "$(age-keygen -y key.txt)"'
+        return options
+
     def start(self, *options: str) -> None:
         """Create the cluster or the connection."""
         setup = self.setup
-        schedule = f"--backup-every {setup.every} --backup-keep {setup.keep} --backup-lag 1s"
-        schedule += f" --backup-to {self.destination}"
-        schedule += ' --backup-encrypt-to "$(age-keygen -y key.txt)"' * setup.is_encrypted
         command = f"up {setup.size} --engine {setup.engine} --election-timeout 1000 --bcrypt-cost 4"
         if setup.engine == "connected":
             command = f"connect prod --endpoints {self._endpoints[0]} --allow-maintenance"
         elif setup.engine == "etcd" and self._etcd:
             command += f" --etcd {self._etcd}"
-        self.shell.require(f"conclave {command} -q {schedule} {' '.join(options)}")
+        self.shell.require(f"conclave {command} -q {self.schedule} {' '.join(options)}")
         self._endpoints = self.document("status")["endpoints"]
 
     def document(self, command: str) -> dict:
@@ -203,11 +218,8 @@ class Cluster:
             return {}  # the schedule has deleted it meanwhile
         if result.code:
             raise Violation(f"revision {revision} is listed, but cannot be restored")
-        buckets, live = buckets_of((WORK / "tmp/state.db").read_bytes()), {}
-        for place, stored in buckets[b"key"].items():
-            pair = kv.KeyValue.FromString(stored)
-            live[pair.key] = None if place[17:] or not pair.key else pair
-        found = keys_of(filter(None, live.values()))
+        buckets = buckets_of((WORK / "tmp/state.db").read_bytes())
+        found = keys_in(buckets)
         if error := self.record.error_in(revision, found):
             raise Violation(f"revision {revision} is restored with other keys: {error}")
         for lease in {each.lease for each in found.values()} - {0}:

@@ -25,13 +25,7 @@ def follow(seed: int, shell: Shell, etcd: str) -> None:
     kinds = dice.choices(CONNECTED if setup.engine == "connected" else LOCAL, k=STEPS)
     cluster = Cluster(shell, setup, dice, etcd)
     with ExitStack() as stack:
-        server = None
-        if setup.is_remote:  # the names of its sockets in /tmp have the ports
-            server = stack.enter_context(running_s3(WORK / "s3", PORTS[seed % len(PORTS)]))
-            for name, value in server.environment.items():
-                shell.export(name, value)
-        if setup.is_encrypted:
-            shell.require("age-keygen -o key.txt")
+        server = prepare_destination(seed, setup, shell, stack)
         if setup.engine == "connected":
             shell.export("CONCLAVE_CLUSTER", "prod")
             search = f"PATH={os.path.dirname(etcd)}:$PATH " * bool(etcd)
@@ -46,6 +40,18 @@ def follow(seed: int, shell: Shell, etcd: str) -> None:
             cluster.write()
             cluster.check()
         shell.require(f"conclave snapshot verify{cluster.identity}")
+
+
+def prepare_destination(seed: int, setup: Setup, shell: Shell, stack: ExitStack) -> S3Server | None:
+    if setup.is_encrypted:
+        shell.require("age-keygen -o key.txt")
+    if not setup.is_remote:
+        return None
+    # The names of its sockets in /tmp have the ports.
+    server = stack.enter_context(running_s3(WORK / "s3", PORTS[seed % len(PORTS)]))
+    for name, value in server.environment.items():
+        shell.export(name, value)
+    return server
 
 
 @contextmanager
