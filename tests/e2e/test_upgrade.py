@@ -7,7 +7,9 @@ import re
 import shutil
 import signal
 import subprocess
+import time
 from collections.abc import Iterator
+from datetime import UTC, datetime
 from pathlib import Path
 from urllib.request import urlopen
 
@@ -110,6 +112,41 @@ def test_backups_of_each_release_stay_listed_and_restorable(
     assert (listed[: len(earlier)], listed[-1]["kept"]) == (earlier, "")
     home.done("snapshot", "restore", earlier[-1]["path"], "--rev", "2", "--yes")
     assert home.done("kv", "get", "key", "--print-value-only") == "first\n"
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("is_encrypted", [False, True], ids=["plain", "encrypted"])
+def test_recorded_changes_of_0_11_are_restored_by_revision_and_time(
+    home: ConclaveHome, tmp_path: Path, is_encrypted: bool
+) -> None:
+    backups, identity = str(tmp_path / "backups"), []
+    schedule = ["--backup-every", "1h", "--backup-to", backups]
+    if is_encrypted:
+        key = pytest.importorskip("pyrage").x25519.Identity.generate()
+        (tmp_path / "key.txt").write_text(f"{key}\n")
+        schedule += ["--backup-encrypt-to", str(key.to_public())]
+        identity = ["--identity", str(tmp_path / "key.txt")]
+    old = start(home, package_of("0.11.0", tmp_path), "1", *schedule)
+    until(lambda: home.client().status()["backups"]["newest"])
+    times = {}
+    for value in ("first", "second", "third"):
+        home.done("kv", "put", "key", value)
+        until(lambda: home.client().call("snapshot.flush")["saved"])
+        time.sleep(1.1)  # a state may lack the writes of the second before its time
+        times[value] = datetime.now(UTC).isoformat()
+    home.done("down", "--wipe", "--yes")
+    old.install()
+
+    def served() -> str:
+        return home.done("kv", "get", "key", "--print-value-only").strip()
+
+    home.done("snapshot", "verify", backups, *identity)
+    home.done("up", "1", "--from-snapshot", backups, *identity, "--ports", str(free_block(1)))
+    assert served() == "third"
+    home.done("snapshot", "restore", backups, "--rev", "2", *identity, "--yes")
+    assert served() == "first"
+    home.done("snapshot", "restore", backups, "--at", times["second"], *identity, "--yes")
+    assert served() == "second"
 
 
 def test_hints_save_an_ephemeral_cluster_before_a_restart(
