@@ -2,6 +2,7 @@
 
 import gzip
 import os
+import re
 import shutil
 import subprocess
 import time
@@ -370,3 +371,27 @@ def test_two_machines_in_one_directory_are_told_apart(home, other_host, tmp_path
     both = home.document("snapshot", "verify", shared)
     assert (len(both["started"]), "notes" in both["warnings"][0]) == (2, True)
     assert "another machine" in home.document("snapshot", "status", shared)["warnings"][-1]
+
+
+@pytest.mark.long
+def test_service_gets_only_its_own_credentials(home, tmp_path):
+    command = 'echo "secret ${AWS_SECRET_ACCESS_KEY:-none}"; sleep 600'
+
+    def secrets(name, count):
+        def read():
+            found = re.findall(r"secret (\w+)$", home.done("logs", name), re.MULTILINE)
+            return len(found) == count and found
+
+        return until(read, "the service's line")
+
+    with running_s3(tmp_path / "s3") as server:
+        home.environment |= server.environment
+        home.done(*up(), *SCHEDULE, f"s3://{BUCKET}/prod")
+        home.done("service", "add", "plain", "--run", command)
+        home.done("service", "add", "given", "--run", command, "--env", "AWS_SECRET_ACCESS_KEY=own")
+        assert (secrets("plain", 1), secrets("given", 1)) == (["none"], ["own"])
+        home.done("down")
+        home.done("up")
+
+        assert (secrets("plain", 2), secrets("given", 2)) == (["none"] * 2, ["own"] * 2)
+        home.done("down")
