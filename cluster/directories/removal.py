@@ -43,6 +43,7 @@ IDENTIFYING_FILES = ("cluster.json", "supervisor.log", WIPED, "supervisor.lock")
 """In the order of their deletion."""
 DOCUMENTS = (
     *("cluster", "ports", "peers", "started", "dashboard", "ephemeral", "services", "backups"),
+    "ended",
     *("recording", "unsaved", "verified", "repairs", "history", "last-seen"),
 )
 CLUSTER_FILES = frozenset(

@@ -17,6 +17,7 @@ The data directory:
     backups.json       the result of the last scheduled backup
     recording.json     how far the changes are saved
     unsaved.json       why the last ones are not, if that is so
+    ended.json         how far the previous recording was saved
     verified.json      the last verification of the backups
     repairs.json       the pause and the recent attempts of automatic repairs
     snapshots/         the last two from before a repair's compaction, without scheduled backups

@@ -151,6 +151,18 @@ def has_all(old: SnapshotFile | Outline, new: SnapshotFile) -> bool:
         return all(each in versions for each in new.versions())
 
 
+def last_event(snapshot: SnapshotFile, revision: int) -> kv_pb2.Event | None:
+    """The last change of a revision, as a watch gets it; None = it is compacted. Raises
+    `ConfigError`."""
+    with snapshot.decoding():
+        found = snapshot.database.last_up_to(b"key", revision.to_bytes(REVISION_BYTES, "big") + END)
+    if found is None or _number(found[0]) != revision:
+        return None
+    version = kv.KeyValue.FromString(found[1])
+    version.mod_revision = revision
+    return kv.Event(type=kv.Event.PUT if version.version else kv.Event.DELETE, kv=version)
+
+
 def _outline(state: SnapshotFile | Outline) -> Outline:
     return state if isinstance(state, Outline) else outline_of(state)
 

@@ -1,17 +1,27 @@
-"""Outlines the last state of a recording. A restore of its last snapshot leaves that behind."""
+"""Compares a new snapshot with the end of the previous recording. A restore of the last snapshot
+leaves only those changes behind."""
 
 from __future__ import annotations
 
 from collections import deque
 from contextlib import suppress
+from pathlib import Path
 from typing import Final
 
 from google.protobuf.message import DecodeError
 
 from conclave.cluster.operations.backups.label import Backup
-from conclave.cluster.operations.backups.lineage import outline_after
+from conclave.cluster.operations.backups.lineage import (
+    OTHER_WRITES,
+    compacted,
+    last_event,
+    outline_after,
+    reason_to_keep,
+)
 from conclave.cluster.operations.backups.record import Outline
 from conclave.cluster.operations.backups.shelf import Shelf
+from conclave.cluster.operations.changes.bookmark import ENDED, read_bookmark
+from conclave.cluster.operations.changes.feed import event_checksum
 from conclave.cluster.operations.destination.encryption import Identity
 from conclave.node.errors import ConfigError
 from conclave.node.proto import kv_pb2, rpc
@@ -21,7 +31,24 @@ FILES_MAX: Final = 8
 EVENTS_MAX: Final = 10_000
 
 
-def end_of(shelf: Shelf, backup: Backup, content: SnapshotFile | Outline) -> Outline | None:
+def reason_to_keep_changes(
+    shelf: Shelf, data: Path, backup: Backup, content: SnapshotFile | Outline, new: SnapshotFile
+) -> str | None:
+    """As `reason_to_keep`, for the changes after a backup. It also raises `OSError`."""
+    if (end := _end_of(shelf, backup, content)) is None:
+        return None
+    # Encrypted changes cannot be read, but their bookmark has a checksum of the last one.
+    ended = read_bookmark(data, shelf.destination.location, None, ENDED)
+    is_known = ended and (ended.recording, ended.revision) == (backup.label.recording, end.revision)
+    if ended and is_known and (event := last_event(new, end.revision)):
+        if event_checksum(event) == ended.checksum:
+            return None
+        if ended.checksum is not None and end.revision > compacted(new):
+            return OTHER_WRITES
+    return reason_to_keep(end, new)
+
+
+def _end_of(shelf: Shelf, backup: Backup, content: SnapshotFile | Outline) -> Outline | None:
     """None = no revision was recorded after the backup. Raises `OSError` and `ConfigError`."""
     revision = backup.label.revision
     files = [each for each in shelf.after(backup) if each.last > max(each.after, revision)]

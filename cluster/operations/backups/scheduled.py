@@ -40,7 +40,7 @@ from conclave.cluster.operations.backups.record import (
     write_record,
     writer_id,
 )
-from conclave.cluster.operations.backups.recording_end import end_of
+from conclave.cluster.operations.backups.recording_end import reason_to_keep_changes
 from conclave.cluster.operations.backups.retention import expendable, expendable_changes
 from conclave.cluster.operations.backups.shelf import Shelf
 from conclave.cluster.operations.changes.bookmark import read_bookmark
@@ -176,8 +176,8 @@ class _Series:
                 raise Degraded(f"{doubt}, and has no newer ones", hint="conclave status")
             watched = label.recording == self._recording != ""
             reason = lineage.reason_to_keep(old, snapshot, watched=watched)
-            if not (reason or watched) and (end := end_of(self._shelf, previous, old)):
-                reason = lineage.reason_to_keep(end, snapshot)
+            if not (reason or watched):
+                reason = reason_to_keep_changes(self._shelf, settings.data, previous, old, snapshot)
             if reason:
                 self.warnings.append(f"the earlier backups stay, because the last one {reason}")
             elif self._could_stand_in(previous, summary) and lineage.has_all(old, snapshot):

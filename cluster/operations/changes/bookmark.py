@@ -17,6 +17,8 @@ from conclave.cluster.host.ownership import read_own
 from conclave.cluster.operations.changes.layout import RECORDING
 
 NAME: Final = "recording.json"
+ENDED: Final = "ended.json"
+"""The last bookmark of the previous recording."""
 
 
 class Bookmark(msgspec.Struct, frozen=True, kw_only=True):
@@ -38,10 +40,12 @@ class Bookmark(msgspec.Struct, frozen=True, kw_only=True):
     """As `users_version`."""
 
 
-def read_bookmark(data: Path, location: str, encrypt_to: str | None) -> Bookmark | None:
+def read_bookmark(
+    data: Path, location: str, encrypt_to: str | None, name: str = NAME
+) -> Bookmark | None:
     """None = there is no recording with these settings. `encrypt_to`: None = any."""
     with suppress(OSError, msgspec.DecodeError):
-        found = msgspec.json.decode(read_own(data / NAME), type=Bookmark)
+        found = msgspec.json.decode(read_own(data / name), type=Bookmark)
         if found.location == location and encrypt_to in (None, found.encrypt_to):
             return found if RECORDING.fullmatch(found.recording) else None
     return None
@@ -55,4 +59,6 @@ def write_bookmark(data: Path, bookmark: Bookmark) -> None:
 
 def end_recording(data: Path) -> None:
     """Make the next recorder begin a new recording. Raises `OSError`."""
+    with suppress(OSError):  # a full disk may refuse the new name
+        (data / NAME).replace(data / ENDED)
     (data / NAME).unlink(missing_ok=True)

@@ -74,13 +74,13 @@ class Feed:
         last = events[-1].kv.mod_revision
         if revisions != set(range(self.revision + 1, last + 1)):
             raise Gap(f"the watch has left out changes after revision {self.revision}")
-        self.revision, self.checksum = last, _checksum(events[-1])
+        self.revision, self.checksum = last, event_checksum(events[-1])
         for name in ("header", "created"):
             merged.ClearField(name)
         return merged.SerializeToString(), leases - {0}
 
     def _check(self, event: kv_pb2.Event | None) -> None:
-        if self.checksum not in (None, _checksum(event) if event else -1):
+        if self.checksum not in (None, event_checksum(event) if event else -1):
             raise Gap(f"the cluster's revision {self.revision} is not the one that was recorded")
         self._is_checked = True
 
@@ -114,5 +114,6 @@ def _count_below(events: Sequence[kv_pb2.Event], revision: int) -> int:
     return bisect_left(events, revision, key=lambda event: event.kv.mod_revision)
 
 
-def _checksum(event: kv_pb2.Event) -> int:
+def event_checksum(event: kv_pb2.Event) -> int:
+    """See `Bookmark.checksum`."""
     return crc32(event.SerializeToString())
