@@ -5,6 +5,7 @@ from __future__ import annotations
 
 from collections import deque
 from contextlib import suppress
+from itertools import accumulate
 from pathlib import Path
 from typing import Final
 
@@ -28,6 +29,8 @@ from conclave.node.proto import kv_pb2, rpc
 from conclave.node.storage.snapshot_file import SnapshotFile
 
 FILES_MAX: Final = 8
+SMALL_BYTES_MAX: Final = 256 << 10
+"""More files are read while they stay below this, because the last ones may not be merged yet."""
 EVENTS_MAX: Final = 10_000
 
 
@@ -55,8 +58,10 @@ def _end_of(shelf: Shelf, backup: Backup, content: SnapshotFile | Outline) -> Ou
     if not files:
         return None
     events = deque[kv_pb2.Event](maxlen=EVENTS_MAX)
+    sizes = accumulate(each.size_bytes for each in reversed(files))
+    small = sum(each <= SMALL_BYTES_MAX for each in sizes)
     with suppress(ConfigError, DecodeError, FileNotFoundError):  # a verification reports these
-        for file in files[-FILES_MAX:] if not files[-1].is_encrypted else ():
+        for file in files[-max(FILES_MAX, small) :] if not files[-1].is_encrypted else ():
             for batch in shelf.batches(file, Identity(None)):
                 events += rpc.WatchResponse.FromString(batch.events).events
     if events and events[-1].kv.mod_revision != files[-1].last:
