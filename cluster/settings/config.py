@@ -15,7 +15,8 @@ The data directory:
     started.json       nodes that have served
     last-seen.json     the disk of each store, as of its member's last start
     backups.json       the result of the last scheduled backup
-    recording.json     how far the changes are saved
+    recording.json     the present recording of changes
+    recording.end      how far the changes are saved
     unsaved.json       why the last ones are not, if that is so
     ended.json         how far the previous recording was saved
     verified.json      the last verification of the backups

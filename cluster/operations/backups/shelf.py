@@ -7,6 +7,7 @@ from collections.abc import Collection, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from io import SEEK_END, BytesIO
+from itertools import islice
 from pathlib import Path
 from tempfile import TemporaryFile
 from typing import IO, Final
@@ -108,36 +109,43 @@ class Shelf:
             if sha256_of(file) != backup.file_sha256:
                 raise ConfigError(f"{backup.path} is corrupt: SHA-256 checksum mismatch")
 
-    def stored(self, file: ChangeFile) -> bytes:
-        """The checked bytes of a file of changes, or of the longer one that has replaced it."""
+    def stored(self, file: ChangeFile) -> tuple[ChangeFile, bytes]:
+        """A file of changes, or the longer one that has replaced it, with its checked bytes."""
         for _ in range(REPLACEMENTS_MAX):
             try:
                 with self.destination.opened(file.name) as stream:
                     content = stream.read()
                 break
             except FileNotFoundError:
-                listed = self.changes(file.recording, again=True)
-                if not (longer := [e for e in listed if e.covers(file) and e != file]):
+                if not (longer := self._longer(file) or self._longer(file, again=True)):
                     raise
-                file = longer[-1]
+                file = longer
         else:
             raise OSError(0, f"{file.name} is replaced faster than it can be read")
         if checksum_of(content) != file.checksum:
             raise ConfigError(f"{self.path_of(file.name)} is corrupt: checksum mismatch")
-        return content
+        return file, content
+
+    def _longer(self, file: ChangeFile, *, again: bool = False) -> ChangeFile | None:
+        listed = reversed(self.changes(file.recording, again=again))
+        return next((e for e in listed if e.batches > file.batches and e.covers(file)), None)
 
     def batches(self, file: ChangeFile, identity: Identity) -> Iterator[Batch]:
-        """The content of a file of changes. It is read and checked at once, and then unpacked one
-        batch at a time."""
-        content, path = self.stored(file), self.path_of(file.name)
-        if file.is_encrypted:
+        """The content of a file of changes, also if it was merged with others meanwhile. It is read
+        and checked at once, and then unpacked one batch at a time."""
+        source, content = self.stored(file)
+        path = self.path_of(source.name)
+        if source.is_encrypted:
             identity.decrypt(BytesIO(content), plain := BytesIO(), path)
             content = plain.getvalue()
         try:
             deque(batches_in(content), 0)
         except ValueError as error:
             raise ConfigError(f"{path} is corrupt: {error}") from error
-        return batches_in(content)
+        if source == file:
+            return batches_in(content)
+        start = file.first_number - source.first_number
+        return islice(batches_in(content), start, start + file.batches)
 
 
 def unpacked(

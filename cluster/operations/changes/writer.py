@@ -1,4 +1,9 @@
-"""Writes batches to the destination on its own thread, because that may be slow or absent."""
+"""Writes batches to the destination on its own thread, because that may be slow or absent.
+
+Small files are merged, so that a quiet cluster has few. A directory gets a file for each write, and
+later one that replaces them all. So each byte is written at most twice. S3 charges for requests
+instead, also for those of a reader, so each write there replaces the small file before it.
+"""
 
 from __future__ import annotations
 
@@ -17,14 +22,15 @@ from msgspec.structs import replace
 from conclave.cluster.directories.space import check_room, running_reserve
 from conclave.cluster.host.ownership import make_folder
 from conclave.cluster.model.errors import ClusterError
-from conclave.cluster.operations.changes.bookmark import Bookmark, write_bookmark
-from conclave.cluster.operations.changes.layout import FOLDER, ChangeFile, checksum_of
+from conclave.cluster.operations.changes.bookmark import Bookmark, advance_bookmark
+from conclave.cluster.operations.changes.layout import FOLDER, ChangeFile, checksum_of, files_named
 from conclave.cluster.operations.destination import encryption
 from conclave.cluster.operations.destination.directory import sync_names
 from conclave.cluster.operations.destination.interface import Destination
 
 GROWING_BYTES: Final = 128 << 10
-"""A smaller file is written again with the next batches. So a quiet cluster has few files."""
+PARTS_MAX: Final = 128
+"""The small files in a directory are merged when they reach that size, or this number."""
 FILE_BYTES: Final = 8 << 20
 """A file ends with the batch that exceeds this."""
 BACKLOG_BYTES_MAX: Final = 64 << 20
@@ -77,8 +83,10 @@ class Writer:
         self._waiting_bytes = 0
         self._changed = Condition()
         self._write_at_s = 0.0
-        self._growing: tuple[ChangeFile, bytes] | None = None
-        """The last file and its content before encryption, while it is small."""
+        self._parts: list[ChangeFile] = []
+        self._parts_content = b""
+        """The small files that are yet to be merged, and their content before encryption."""
+        self._is_numbered = False
         self._check_every_s = CHECK_EVERY_S if destination.path else REMOTE_CHECK_EVERY_S
         self._check_at_s = 0.0
         self._reserve_bytes = 0
@@ -151,35 +159,62 @@ class Writer:
             return pieces
 
     def _write(self, pieces: list[Piece]) -> None:
-        saved, end = self.saved, pieces[-1].end
-        if self._growing and self._growing[0].skew_ms != pieces[0].skew_ms:
-            self._growing = None
-        previous, start = self._growing or (None, b"")
-        content = stored = start + b"".join(each.content for each in pieces)
-        if saved.encrypt_to:
-            encryption.encrypt(BytesIO(content), encrypted := BytesIO(), saved.encrypt_to)
-            stored = encrypted.getvalue()
-        file = ChangeFile(
+        self._skip_used_numbers()
+        if self._parts and self._parts[0].skew_ms != pieces[0].skew_ms:
+            if len(self._parts) > 1:
+                self._store(_merged(self._parts), self._parts_content)
+                self._delete(self._parts)
+            self._parts, self._parts_content = [], b""
+        saved, end, parts = self.saved, pieces[-1].end, self._parts
+        new = ChangeFile(
             number=saved.number + len(pieces),
-            after=previous.after if previous else saved.revision,
+            after=saved.revision,
             last=end.revision,
             time_ms=pieces[-1].time_ms,
-            checksum=checksum_of(stored),
+            checksum="",
             is_encrypted=bool(saved.encrypt_to),
             recording=saved.recording,
-            size_bytes=len(stored),
-            batches=len(pieces) + (previous.batches if previous else 0),
+            size_bytes=0,
+            batches=len(pieces),
             skew_ms=pieces[0].skew_ms,
         )
-        self._prepare(len(stored))
-        self._destination.write(file.name, stored)
-        self.saved = replace(end, number=file.number)
-        self._growing = (file, content) if len(content) < GROWING_BYTES else None
+        added = b"".join(each.content for each in pieces)
+        content = self._parts_content + added
+        is_final = len(content) >= GROWING_BYTES or len(parts) + 1 >= PARTS_MAX
+        if is_final or self._destination.path is None:
+            kept, replaced = [self._store(_merged([*parts, new]), content)], parts
+        else:
+            kept, replaced = [*parts, self._store(new, added)], []
+        self._parts, self._parts_content = ([], b"") if is_final else (kept, content)
+        self.saved = replace(end, number=new.number)
         with suppress(OSError):  # see `bookmark`
-            write_bookmark(self._data, self.saved)
-        if previous:
-            with suppress(OSError):  # a reader ignores it, and a later backup deletes it
-                self._destination.delete([previous.name])
+            advance_bookmark(self._data, self.saved)
+        self._delete(replaced)
+
+    def _skip_used_numbers(self) -> None:
+        """A crash may have left the bookmark behind the files, which would hide the next ones."""
+        if not self._is_numbered:
+            recording = self.saved.recording
+            with suppress(FileNotFoundError):
+                files = files_named(recording, self._destination.sizes(f"{FOLDER}/{recording}"))
+                if files and files[-1].number > self.saved.number:
+                    self.saved = replace(self.saved, number=files[-1].number)
+            self._is_numbered = True
+
+    def _store(self, file: ChangeFile, content: bytes) -> ChangeFile:
+        """Write a file, and return it with its checksum and its size."""
+        if self.saved.encrypt_to:
+            encryption.encrypt(BytesIO(content), encrypted := BytesIO(), self.saved.encrypt_to)
+            content = encrypted.getvalue()
+        file = file._replace(checksum=checksum_of(content), size_bytes=len(content))
+        self._prepare(len(content))
+        self._destination.write(file.name, content)
+        return file
+
+    def _delete(self, replaced: list[ChangeFile]) -> None:
+        if replaced:
+            with suppress(OSError):  # a reader ignores them, and a later backup deletes them
+                self._destination.delete([each.name for each in replaced])
 
     def _prepare(self, size_bytes: int) -> None:
         """Check that a write would be of use, and that it leaves the nodes their disk space."""
@@ -198,3 +233,8 @@ class Writer:
             self._check_at_s = time.monotonic() + self._check_every_s
         if folder:
             check_room("the changes", folder, size_bytes, self._reserve_bytes)
+
+
+def _merged(files: list[ChangeFile]) -> ChangeFile:
+    """The facts of a file with the batches of several others, except for its checksum and size."""
+    return files[-1]._replace(after=files[0].after, batches=sum(each.batches for each in files))
