@@ -46,6 +46,7 @@ from conclave.cluster.management.cluster_commands import ClusterCommands
 from conclave.cluster.management.commands import Commands
 from conclave.cluster.management.data.alarm_commands import AlarmCommands
 from conclave.cluster.management.data.backup_schedule import BackupSchedule
+from conclave.cluster.management.data.change_recording import ChangeRecording
 from conclave.cluster.management.data.disk_loss import DiskLoss
 from conclave.cluster.management.data.key_commands import KeyCommands
 from conclave.cluster.management.data.recovery_commands import RecoveryCommands
@@ -267,15 +268,18 @@ class Daemon:
             self._forker.fork, paths.supervisor_log, self._job_access, caller_interrupts
         )
         SavedStates(self._commands, self._registry, replacement, requests)
+        self._revisions = revisions = RevisionRecorder(
+            self.supervisor, paths, lambda: self._registry.identity.cluster_id
+        )
+        changes = ChangeRecording(
+            self.supervisor, paths.data, worker, engine.await_login, self.status, revisions
+        )
         self._backups = backups = BackupSchedule(
-            self.supervisor, paths, worker, engine.await_login, self.status, self._comparer
+            self.supervisor, paths, worker, engine.await_login, changes, self._comparer
         )
         RecoveryCommands(self._commands, replacement, worker, backups)
         SnapshotCommands(self._commands, worker, backups)
         AlarmCommands(self._commands, worker, self.status)
-        self._revisions = RevisionRecorder(
-            self.supervisor, paths, lambda: self._registry.identity.cluster_id
-        )
         self._keys = KeyCommands(self._commands, worker, self._revisions, backups)
         self._seeding = Seeding(config, replacement, worker, self.events)
         reconfiguration = Reconfiguration(
@@ -361,6 +365,7 @@ class Daemon:
             asyncio.create_task(self._taps.proxy.work()),
             asyncio.create_task(self._start_and_reconcile(progress, launched_at)),
             asyncio.create_task(self._sample_forever()),
+            asyncio.create_task(self._revisions.run()),
             asyncio.create_task(self._backups.run()),
             asyncio.create_task(self._repair_after_start()),
             asyncio.create_task(dashboard.reopen()),
@@ -465,7 +470,6 @@ class Daemon:
         try:
             status = self._plain_status()
             self._trend.add(status)
-            self._revisions.record()
             self._diagnosis.record(status["health"], late_s)
         except Exception:
             traceback.print_exc()
@@ -523,7 +527,7 @@ class Daemon:
         config = self.supervisor.config
         if config.ephemeral or config.is_connected or not (backups := self._backups.document()):
             return
-        if not await self._backups.flush():
+        if not await self._backups.flush(times=True):
             from conclave.cluster.operations.backups import wipe  # few clusters need it
 
             wipe.check_running(config.name, self._paths.data, backups["directory"])
@@ -556,7 +560,7 @@ class Daemon:
         await self._keys.close()
         await self._services.close(timeout_ms)
         pages = [node.page.status() for node in nodes]
-        await self._backups.flush()
+        await self._backups.flush(times=True)
         try:
             if self._engine.leader_leaves_last:
                 await self._stop_followers(timeout_ms)

@@ -44,7 +44,7 @@ IDENTIFYING_FILES = ("cluster.json", "supervisor.log", WIPED, "supervisor.lock")
 DOCUMENTS = (
     *("cluster", "ports", "peers", "started", "dashboard", "ephemeral", "services", "backups"),
     "ended",
-    *("recording", "unsaved", "verified", "repairs", "history", "last-seen"),
+    *("recording", "unsaved", "verified", "repairs", "history", "last-seen", "origin"),
 )
 CLUSTER_FILES = frozenset(
     {

@@ -41,6 +41,8 @@ class BackupState(TypedDict):
 
     path: str
     """The snapshot with which it begins."""
+    history: str | None
+    """The ID of its history; null = it is from a single snapshot."""
     revision: int
     changes: int
     """The recorded revisions that were added to that snapshot."""
@@ -118,15 +120,25 @@ class ListedSnapshot(TypedDict):
     """Why it does not count toward `backup_keep`, and is not deleted; "" = it counts."""
 
 
+class SnapshotRow(ListedSnapshot):
+    """A scheduled backup in a list."""
+
+    history: str
+    """The ID of its history. A history lasts from the creation or a restore to the next one."""
+    parent: str | None
+    """The history whose data that one began with; null = none is known."""
+
+
 class Period(TypedDict):
-    """A time of which each revision can be restored, because its changes were recorded."""
+    """Revisions and times of which each can be restored, because the changes were recorded."""
 
     cluster: str
+    history: str
     first_revision: int
     first_time: str
     last_revision: int
     last_time: str
-    """That of the last change."""
+    """That of the last change, or of a later confirmation that there was none."""
     snapshots: list[str]
     """The paths of those that were taken in it."""
     file_bytes: int
@@ -194,7 +206,7 @@ def check_verified(result: Verification) -> None:
 class SnapshotList(TypedDict):
     """The scheduled backups in a directory."""
 
-    snapshots: list[ListedSnapshot]
+    snapshots: list[SnapshotRow]
     """The newest is last."""
     periods: list[Period]
     directory: str

@@ -7,6 +7,7 @@ client turns the document back into the same class.
 
 from __future__ import annotations
 
+from collections.abc import Mapping, Sequence
 from typing import Any, ClassVar
 
 USER_NAME_EMPTY = "user name is empty"
@@ -63,6 +64,21 @@ class NotExact(BadRequest):
     `candidates`, the nearest states that are."""
 
     code = "not-exact"
+
+    @classmethod
+    def among(cls, what: str, why: str, candidates: Sequence[Mapping[str, Any]]) -> NotExact:
+        """The error with a hint that has the options of each `Candidate`."""
+        choices = map(options_of, candidates)
+        hint = f"use {', or '.join(choices)}" if candidates else "use --rev N, or a snapshot"
+        return cls(what, hint=hint, data={"cause": why, "candidates": [*candidates]})
+
+
+def options_of(candidate: Mapping[str, Any]) -> str:
+    """The options that choose a `Candidate`."""
+    options = {"source": "--from", "history": "--history", "revision": "--rev"}
+    return " ".join(
+        f"{word} {candidate[name]}" for name, word in options.items() if candidate[name]
+    )
 
 
 class NotRunning(ClusterError):

@@ -10,7 +10,8 @@
     changes/   the changes between two scheduled backups: their recording and their replay
     destination/   a directory or S3, and encryption
     verification/  the proof that the backups can be restored
-    keys/      `kv restore`, and the record of revisions by time
+    times/     the revision that a cluster had at a time
+    keys/      `kv restore`
 
 A change of members or stores records its intent, and the supervisor completes it (docs/adr/0047).
 """

@@ -27,9 +27,9 @@ from conclave.cluster.model.backup import RestoredSnapshot
 from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.model.errors import (
     ClusterError,
-    Conflict,
     Held,
     NoCluster,
+    NotExact,
     NotRunning,
     OutcomeUnknown,
     Outdated,
@@ -136,7 +136,7 @@ class Operations:
             ) from error
         if state is not None:
             done["snapshot"] = backup_choice.source_name(state)
-            done["at"] = backup_choice.revision_at(state)
+            done["at"] = state.at
             done["warnings"][:0] = state.warnings
             done["notes"][:0] = state.notes
         return done
@@ -151,11 +151,11 @@ class Operations:
         if source.at is not None and source.snapshot is None and access.status:
             try:
                 at = cast("RevisionAt", self._client.call("kv.revision", at=source.at))
-            except Conflict:
+            except NotExact:
                 if not directory_of(name, access.data):
                     raise  # else the backups may have the time
         if not os.path.isfile(source.snapshot or ""):
-            self.flush_changes()
+            self.flush_changes(times=source.at is not None and at is None)
         return read(access, source, at, request, name)
 
     def past_values(self, params: ReadKeys) -> dict[bytes, bytes]:
@@ -173,10 +173,11 @@ class Operations:
             warnings.warn(text, RuntimeWarning, stacklevel=3)
         return {each.key: each.value for each in past.response.kvs}
 
-    def flush_changes(self) -> None:
-        """Have the recorded changes saved, before this process reads the backups."""
+    def flush_changes(self, *, times: bool = False) -> None:
+        """Have the recorded changes saved, before this process reads the backups. `times` is as in
+        `FlushChanges`."""
         with suppress(ClusterError):  # a note in its data directory tells what they lack
-            self._client.call("snapshot.flush")
+            self._client.call("snapshot.flush", times=times)
 
     def directory(self) -> Path:
         """A temporary directory in which the worker can write for this process."""
@@ -220,7 +221,7 @@ class Operations:
         from conclave.cluster.operations.handover import state_in
 
         if self._built is None:
-            self.flush_changes()
+            self.flush_changes(times=True)
             data = _data_of(cluster)
             built = state_in(data, partial(build, self._client.name, data))
             self._built = self._files.enter_context(built)

@@ -39,6 +39,7 @@ if TYPE_CHECKING:
     from conclave.cluster.operations.backups.state import State
     from conclave.cluster.operations.changes.recorder import Report
     from conclave.cluster.operations.stores.site import Site
+    from conclave.cluster.operations.times.clock import Clock
     from conclave.node.storage.snapshot_file import SnapshotFile, Summary
 
 NICENESS: Final = 5
@@ -139,13 +140,14 @@ def take_backup(
     access: Access, location: str, keep: int, encrypt_to: str, *, before_compaction: bool
 ) -> Outcome:
     """It reads no stores, because the user may be starting or repairing their nodes."""
+    from conclave.cluster.model.external import expected_cluster_id
     from conclave.cluster.operations.backups import scheduled
     from conclave.cluster.operations.backups.newest import newest
 
     os.nice(NICENESS)
-    settings = scheduled.Settings(
-        access.running["cluster"], access.data, location, keep, encrypt_to, before_compaction
-    )
+    status, choices = access.running, (location, keep, encrypt_to, before_compaction)
+    cluster_id = expected_cluster_id(status) or 0
+    settings = scheduled.Settings(status["cluster"], access.data, *choices, cluster_id)
     return scheduled.take(partial(newest, access, stores=False), settings)
 
 
@@ -159,12 +161,12 @@ def save_history(access: Access, directory: Path, encrypt_to: str) -> SavedHisto
 
 
 def record_changes(
-    access: Access, location: str, encrypt_to: str, lag_ms: int
-) -> Generator[Report | None, bool, str]:
+    access: Access, location: str, encrypt_to: str, lag_ms: int, clock: Clock
+) -> Generator[Report | None, bytes, str]:
     """For `Worker.follow`. Returns why the recording has ended."""
     from conclave.cluster.operations.backups.recording import record
 
-    return record(access, location, encrypt_to, lag_ms)
+    return record(access, location, encrypt_to, lag_ms, clock)
 
 
 def verify_backups(

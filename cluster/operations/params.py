@@ -126,6 +126,10 @@ class FlushChanges(Params, frozen=True):
     """Save the recorded changes now, instead of within `--backup-lag`. `saved` is true if the
     backups have all writes that were acknowledged before the call. It waits at most 3 s."""
 
+    times: bool = False
+    """Also save that an idle cluster had no changes until now, so that another machine can restore
+    the present time."""
+
 
 class RestoreSnapshot(OnState, frozen=True, kw_only=True):
     """Replace the data of all nodes, as `conclave snapshot restore --yes` does. The restore goes on

@@ -93,13 +93,13 @@ class Worker:
 
     async def follow(
         self,
-        on_report: Callable[[Y, Callable[[], None]], None],
-        job: Callable[Concatenate[Access, P], Generator[Y | None, bool, R]],
+        on_report: Callable[[Y, Callable[[bytes], None]], None],
+        job: Callable[Concatenate[Access, P], Generator[Y | None, bytes, R]],
         *args: P.args,
         **kwargs: P.kwargs,
     ) -> R:
         """As `run`, for a generator, and without a time limit. `on_report` gets each value besides
-        None, and a function that nudges the job."""
+        None, and a function that sends bytes to the job. Its next `yield` returns them."""
         what, child = await self._start(job, *args, **kwargs)
         return cast("R", await self._result_of(what, child, lambda e: on_report(e, child.notify)))
 
@@ -174,9 +174,10 @@ def enter(payload: bytes, lifeline: Descriptor, report: Descriptor) -> NoReturn:
                     if value is not None:
                         send("yielded", value=value)
                     is_nudged = readable(lifeline.fileno(), timeout_s=0)
-                    if is_nudged and not os.read(lifeline.fileno(), NUDGES_MAX):
+                    nudges = os.read(lifeline.fileno(), NUDGES_MAX) if is_nudged else b""
+                    if is_nudged and not nudges:
                         raise KeyboardInterrupt
-                    value = result.send(is_nudged)
+                    value = result.send(nudges)
             except StopIteration as end:
                 return end.value
 

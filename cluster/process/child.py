@@ -50,10 +50,11 @@ class ChildProcess:
         except OSError:
             return False
 
-    def notify(self) -> None:
-        """Make a node read the published faults now, not only with its next message to a peer."""
+    def notify(self, word: bytes = b"\0") -> None:
+        """Make a node read the published faults now, not only with its next message to a peer. A
+        worker passes the word to its job."""
         with suppress(OSError):  # it has ended
-            os.write(self._lifeline, b"\0")
+            os.write(self._lifeline, word)
 
     def signal(self, number: int) -> bool:
         """Send a signal; False = the process has ended."""

@@ -69,7 +69,7 @@ class OutsideChild(ChildProcess):
         """End the current incarnation, because another process has replaced it."""
         super().forward(REPLACED)
 
-    def notify(self) -> None:
+    def notify(self, word: bytes = b"") -> None:
         """Do nothing: an outside process does not read the faults that the supervisor publishes."""
 
     def tell(self, event: str, **facts: object) -> None:

@@ -72,6 +72,9 @@ class Node(Process):
     """SIGKILL was sent. Later reports of the process are ignored: it no longer leads."""
     heard_ns: int = 0
     """When it last reported whether it leads, or was resumed; monotonic clock, as in pages."""
+    is_current: bool = False
+    """Whether it has served linearizable reads right before and after the status on its page. Only
+    the members of a connected cluster are asked, because a majority may be out of reach."""
     refusal: str = ""
     """The error with which a real etcd answers requests for its status; "" = none."""
     version: str = ""

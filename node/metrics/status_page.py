@@ -81,6 +81,8 @@ class ReportedStatus(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     """Lower bound for the age of the oldest write that is not on disk yet."""
     revision: int = 0
     """The revision of its keys."""
+    request_ns: int = 0
+    """For a member that has to be asked: the status may be this much older than `updated_at_ns`."""
 
 
 class NodeStatus(ReportedStatus, frozen=True, kw_only=True, gc=False):

@@ -31,10 +31,10 @@ from conclave.cluster.client.stored import usual_size
 from conclave.cluster.host.log_file import last_lines
 from conclave.cluster.model.backup import (
     LATEST,
-    ListedSnapshot,
     Period,
     RestoredSnapshot,
     SavedSnapshot,
+    SnapshotRow,
     SnapshotStatus,
     Verification,
     is_s3,
@@ -534,7 +534,7 @@ class Cluster(Nodes):
         )
         return self.client.save_snapshot(_absolute(path), compress=compress, **state)
 
-    def snapshots(self, directory: str | os.PathLike[str] | None = None) -> list[ListedSnapshot]:
+    def snapshots(self, directory: str | os.PathLike[str] | None = None) -> list[SnapshotRow]:
         """The scheduled backups, as `conclave snapshot ls`. The newest is last."""
         return self.client.snapshots(_directory(directory))["snapshots"]
 

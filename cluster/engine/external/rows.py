@@ -25,6 +25,8 @@ from conclave.percentile import percentile
 PERIOD_S: Final = 4.0
 """The period of the round trips in the status. It has six or seven."""
 ROUND_TRIPS_MAX: Final = 64
+READS_APART_S: Final = 1.0
+"""After a longer time without a read, a member may have fallen behind."""
 
 
 @dataclass(slots=True)
@@ -186,6 +188,8 @@ class Rows:
         totals = totals_of(last, _ns(last.asked_s)) if last else Totals()
         totals = member.lateness.added_to(totals, member.restarts + 1)
         row.node.page = ObservedReports(status, totals, row.link)
+        ages_s = [seen.asked_s - each.sent_s for each in member.reads if each.leader][-2:]
+        row.node.is_current = len(ages_s) == 2 and ages_s[0] < READS_APART_S and ages_s[1] <= 0
 
 
 def _ns(seconds: float) -> int:

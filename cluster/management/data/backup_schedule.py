@@ -18,7 +18,7 @@ from conclave.cluster.host import boot_clock
 from conclave.cluster.host.deadline import Deadline
 from conclave.cluster.management.data.backup_verifier import BackupVerifier
 from conclave.cluster.management.data.change_recording import ChangeRecording
-from conclave.cluster.model.document import BackupsDocument, StatusDocument
+from conclave.cluster.model.document import BackupsDocument
 from conclave.cluster.model.errors import ClusterError, WaitTimeout
 from conclave.cluster.model.hints import AS_ROOT, for_cluster
 from conclave.cluster.operations import jobs
@@ -47,6 +47,8 @@ RECORDER_WAIT_S: Final = 3.0
 """How long a due backup waits for the recorder to begin, so that its changes continue it."""
 FLUSH_S: Final = 3.0
 FLUSH_LOOK_S: Final = 0.01
+TIMED_S: Final = 0.5
+"""A poll of this age still confirms the present revision."""
 KILL_S: Final = 2.0
 
 
@@ -105,7 +107,7 @@ class BackupSchedule:
         paths: ClusterPaths,
         worker: Worker,
         await_login: Callable[[str], Awaitable[None]],
-        status: Callable[[], StatusDocument],
+        changes: ChangeRecording,
         comparer: Comparer | None,
     ) -> None:
         self._comparer = comparer
@@ -114,7 +116,7 @@ class BackupSchedule:
         self._snapshots = paths.snapshots
         self._worker = worker
         self._await_login = await_login
-        self._changes = ChangeRecording(supervisor, paths.data, worker, await_login, status)
+        self._changes = changes
         self.verifier = BackupVerifier(
             supervisor, paths, worker, lambda: self._changes.end("a backup is damaged")
         )
@@ -172,16 +174,26 @@ class BackupSchedule:
             "overdue": is_late or self._times.is_overdue(now_s, config.backup_every_ms / 1e3),
         }
 
-    async def flush(self) -> bool:
+    async def flush(self, *, times: bool = False) -> bool:
         """Save the changes now, and return whether the backups have all acknowledged writes. If
-        not, a note in the data directory tells the readers of the backups."""
+        not, a note in the data directory tells the readers of the backups.
+
+        Args:
+            times: also save that an idle cluster had no changes, for a restore by time.
+        """
         supervisor, asked_s = self._supervisor, boot_clock.now_s()
         pages = filter(None, (node.page.status() for node in supervisor.nodes))
         reached = max((page.revision for page in pages), default=0)
-        while (found := self.document()) and self._saved_s < asked_s and self._can_save():
+
+        def is_done() -> bool:
+            report = self._changes.report
+            is_timed = report is not None and report["timed_s"] > asked_s - TIMED_S
+            return self._saved_s >= asked_s and (is_timed or not times)
+
+        while (found := self.document()) and not is_done() and self._can_save():
             if boot_clock.now_s() > asked_s + FLUSH_S:
                 break
-            self._changes.hurry()
+            self._changes.hurry(times=times)
             await asyncio.sleep(FLUSH_LOOK_S)
         if found is None or self._saved_s >= asked_s:
             return found is not None

@@ -8,10 +8,12 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from conclave.cluster.host.boot_clock import now_s
+from conclave.cluster.management.data.revision_recorder import RevisionRecorder
 from conclave.cluster.model.document import Event, StatusDocument
 from conclave.cluster.model.errors import ClusterError, Degraded
 from conclave.cluster.model.node_choice import objections
 from conclave.cluster.operations import jobs
+from conclave.cluster.operations.changes.nudge import SAVE, SAVE_TIMES
 from conclave.cluster.operations.worker import Worker
 from conclave.cluster.settings.backups import lag_max_ms
 from conclave.cluster.supervisor.supervisor import Supervisor
@@ -35,7 +37,9 @@ class ChangeRecording:
         worker: Worker,
         await_login: Callable[[str], Awaitable[None]],
         status: Callable[[], StatusDocument],
+        revisions: RevisionRecorder,
     ) -> None:
+        self._revisions = revisions
         self._supervisor = supervisor
         self._data = data
         self._worker = worker
@@ -44,7 +48,7 @@ class ChangeRecording:
         self._settings: tuple[str, str, int] | None = None
         """Those of the running recorder: its location, its keys and its lag."""
         self._task: asyncio.Task[None] | None = None
-        self._nudge: Callable[[], None] | None = None
+        self._nudge: Callable[[bytes], None] | None = None
         self.report: Report | None = None
         """The last one of the present recording."""
         self.failure: ClusterError | None = None
@@ -82,10 +86,10 @@ class ChangeRecording:
         self._must_end = True
         self._stop()
 
-    def hurry(self) -> None:
-        """Have the changes saved now, if a recorder runs."""
+    def hurry(self, *, times: bool) -> None:
+        """Have the changes saved now, if a recorder runs. With `times`, also if there are none."""
         if self._nudge is not None:
-            self._nudge()
+            self._nudge(SAVE_TIMES if times else SAVE)
 
     def tasks(self) -> list[asyncio.Task[None]]:
         """The one that has to be cancelled at the end."""
@@ -116,8 +120,9 @@ class ChangeRecording:
                 end_recording(self._data)
                 self._must_end = False
             await self._await_login("backup")
-            job, began_s = jobs.record_changes, now_s()
-            self._note_gap(await self._worker.follow(self._take, job, location, encrypt_to, lag_ms))
+            self._revisions.save_now()
+            settings, began_s = (location, encrypt_to, lag_ms, self._revisions.clock), now_s()
+            self._note_gap(await self._worker.follow(self._take, jobs.record_changes, *settings))
             self._start_at_s = began_s + RETRY_S[0]  # gaps may follow each other at once
         except (ClusterError, OSError) as error:
             self.failure = error if isinstance(error, ClusterError) else ClusterError(str(error))
@@ -126,7 +131,7 @@ class ChangeRecording:
         finally:
             self._nudge, self._ended_s = None, now_s()
 
-    def _take(self, report: Report, nudge: Callable[[], None]) -> None:
+    def _take(self, report: Report, nudge: Callable[[bytes], None]) -> None:
         if not self._must_end:
             self.report, self._nudge = report, nudge
         if report["saved_s"]:

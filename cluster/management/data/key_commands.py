@@ -16,7 +16,7 @@ from conclave.cluster.host.deadline import Deadline
 from conclave.cluster.management.commands import Commands, Result
 from conclave.cluster.management.data.backup_schedule import BackupSchedule
 from conclave.cluster.management.data.revision_recorder import RevisionRecorder
-from conclave.cluster.model.errors import ClusterError, Conflict, OutcomeUnknown, WaitTimeout
+from conclave.cluster.model.errors import ClusterError, NotExact, OutcomeUnknown, WaitTimeout
 from conclave.cluster.model.restored_keys import WRITTEN, RevisionAt
 from conclave.cluster.operations import jobs
 from conclave.cluster.operations.params import Compact, FindRevision, OnKeys, ReadKeys, RestoreKeys
@@ -65,7 +65,7 @@ class KeyCommands:
 
     async def _get(self, params: ReadKeys) -> Result:
         at = self._checked_time(params)
-        await self._backups.flush()
+        await self._backups.flush(times=params.at is not None and at is None)
         return await self._turns.run(
             "kv get", partial(self._worker.run, jobs.read_keys, params, at)
         )
@@ -75,7 +75,7 @@ class KeyCommands:
         try:
             if params.at is not None and params.snapshot is None:
                 return self._revisions.revision_at(params.at)
-        except Conflict:
+        except NotExact:
             if self._backups.document() is None:
                 raise  # else the job looks for the time in the backups
         return None
@@ -83,7 +83,7 @@ class KeyCommands:
     async def _restore(self, params: RestoreKeys) -> Result:
         at = self._checked_time(params)
         if not params.copy:
-            await self._backups.flush()
+            await self._backups.flush(times=params.at is not None and at is None)
         return await self._turns.run("kv restore", partial(self._run, params, at))
 
     async def _run(self, params: RestoreKeys, at: RevisionAt | None) -> Result:

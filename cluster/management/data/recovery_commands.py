@@ -115,7 +115,7 @@ class RecoveryCommands:
                 return await worker.run(jobs.plan_restore, params)
 
         async def restore() -> RestoredSnapshot:
-            await self._backups.flush()
+            await self._backups.flush(times=True)  # this history may end here
             if params.dry_run:
                 planned = await plan()
                 await placement.check_room(planned["bytes"])

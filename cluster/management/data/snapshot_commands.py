@@ -40,8 +40,8 @@ class SnapshotCommands:
             snapshot_flush=self._flush,
         )
 
-    async def _flush(self, _: FlushChanges) -> Result:
-        return {"saved": await self._backups.flush()}
+    async def _flush(self, params: FlushChanges) -> Result:
+        return {"saved": await self._backups.flush(times=params.times)}
 
     async def _verify(self, params: VerifySnapshots) -> Result:
         await self._backups.flush()
@@ -50,7 +50,7 @@ class SnapshotCommands:
 
     async def _save(self, params: SaveSnapshot) -> Result:
         if params.from_backups:
-            await self._backups.flush()
+            await self._backups.flush(times=params.at is not None)
         save = partial(self._worker.run, jobs.save_snapshot, params)
         saved = await self._turns.run("snapshot save", save)
         if not saved["quorum"]:
@@ -62,8 +62,8 @@ class SnapshotCommands:
         return saved
 
     async def _check(self, params: CheckSnapshot) -> Result:
-        if params.path == LATEST:
-            await self._backups.flush()
+        if params.path == LATEST or params.at is not None:
+            await self._backups.flush(times=params.at is not None)
         check = partial(self._worker.run, jobs.check_snapshot, params)
         return await self._turns.run("snapshot status", check)
 

@@ -9,6 +9,6 @@ schedule  `scheduled` takes one backup, `retention` tells which ones go, and `re
           `recording_end` tells `lineage` where those have led
 the end   `shortfall` knows the writes that the backups lack, and `wipe` keeps their only copy
 a repair  `before_compaction` keeps the history on this machine
-ls        `shelf` reads the files and their `label`s; `catalogue` lists them, and chooses `latest`
-a moment  `state` builds a snapshot from a backup and its changes
+ls        `shelf` reads the files and their `label`s; `catalogue` lists them
+a moment  `histories` chooses one exact state, and `state` builds its snapshot
 """

@@ -1,4 +1,5 @@
-"""Lists scheduled backups from their labels, and chooses the latest. It needs no supervisor.
+"""Lists scheduled backups from their labels, and names the newest in hints. It needs no
+supervisor.
 
 The functions block while the disk of the backups hangs, so a supervisor calls them in its worker.
 Their `data` is the cluster's data directory, by default the one that its name leads to.
@@ -12,16 +13,20 @@ from collections.abc import Collection, Iterator
 from contextlib import contextmanager, suppress
 from datetime import UTC, datetime
 from errno import ENOENT
+from operator import itemgetter
 from pathlib import Path
 from shlex import quote
 from threading import Thread
 from typing import Final, NamedTuple
 
 from conclave.cluster.directories.known_clusters import describe
-from conclave.cluster.host.event import rfc3339
-from conclave.cluster.model.backup import LATEST, ListedSnapshot, Period, SnapshotList, is_s3
-from conclave.cluster.model.errors import BadRequest, ClusterError
+from conclave.cluster.model.backup import LATEST, ListedSnapshot, SnapshotList, SnapshotRow, is_s3
+from conclave.cluster.model.errors import BadRequest, ClusterError, NotExact, options_of
 from conclave.cluster.model.recovery import RecoveryPlan
+from conclave.cluster.operations.backups.histories.choice import Asked, Holdings, Plan, choose
+from conclave.cluster.operations.backups.histories.history import ms_of
+from conclave.cluster.operations.backups.histories.periods import periods_of
+from conclave.cluster.operations.backups.histories.survey import histories_in
 from conclave.cluster.operations.backups.label import Backup
 from conclave.cluster.operations.backups.record import (
     damaged_paths,
@@ -32,10 +37,11 @@ from conclave.cluster.operations.backups.record import (
     writer_id,
 )
 from conclave.cluster.operations.backups.shelf import Shelf
-from conclave.cluster.operations.destination import encryption
+from conclave.cluster.operations.backups.shortfall import known_shortfall
 from conclave.cluster.operations.destination.interface import destination_at
 from conclave.cluster.operations.stores.aside import restore_command
 from conclave.cluster.operations.stores.survivor import NewestBackup
+from conclave.cluster.operations.times.lookup import time_text
 from conclave.cluster.settings.config import load
 from conclave.wording import counted
 
@@ -55,14 +61,6 @@ OTHER_FILE: Final = r"snapshot save FILE|another backup"
 """In such a hint, FILE is a new snapshot, or one that the user has to choose."""
 HINT_S: Final = 2.0
 UNITS: Final = (("day", 86_400), ("hour", 3_600), ("minute", 60))
-
-
-class Latest(NamedTuple):
-    """The backup that `latest` begins with."""
-
-    snapshot: ListedSnapshot
-    warnings: list[str]
-    """Why the user may have meant another one."""
 
 
 def listing(cluster: str, directory: str | None = None, data: Path | None = None) -> SnapshotList:
@@ -112,33 +110,39 @@ def listed_on(shelf: Shelf, cluster: str, data: Path, *, is_named: bool) -> Snap
     names = {each.label.cluster for each in found if each.label.home == home}
     places = {name: data if name == cluster else describe(name).directory for name in names}
     writers = {writer_id(each, read_record(each)) for each in (data, *places.values())}
-    return _document(shelf, found, data, writers, {home})
+    return _document(shelf, found, data, writers, home)
 
 
-def of_one_cluster(shelf: Shelf, cluster: str, data: Path) -> SnapshotList:
-    """The backups in a directory that the user has named as a source, from whichever machine.
+def of_one_cluster(shelf: Shelf, cluster: str, *, is_named: bool) -> list[Backup]:
+    """The backups of a cluster, from whichever machine. In a directory that the user has named,
+    the only cluster may have another name.
 
     Raises:
         BadRequest: there are none, or they are of several other clusters.
     """
     location, names = shelf.destination.location, {each.label.cluster for each in shelf.backups}
+    if cluster in names:
+        return [each for each in shelf.backups if each.label.cluster == cluster]
+    if not is_named:
+        raise BadRequest(
+            f"cluster {cluster!r} has no intact backup in {location}",
+            hint=f"check that its disk is mounted, or see conclave snapshot ls -c {cluster}",
+        )
     if not names:
         raise BadRequest(f"there are no scheduled backups in {location}", hint=NAMED_HINT)
-    if len(names) > 1 and cluster not in names:
+    if len(names) > 1:
         raise BadRequest(
             f"{location} has the backups of several clusters: {', '.join(sorted(names))}",
             hint="give the cluster one of these names with -c, or export the state of one: "
             f"conclave snapshot save FILE --from {quote(location)} -c NAME",
         )
-    found = [each for each in shelf.backups if len(names) == 1 or each.label.cluster == cluster]
-    homes = {each.label.home for each in found}
-    return _document(shelf, found, data, {found[-1].label.writer}, homes)
+    return shelf.backups
 
 
 def _document(
-    shelf: Shelf, found: list[Backup], data: Path, writers: Collection[str], homes: Collection[str]
+    shelf: Shelf, found: list[Backup], data: Path, writers: Collection[str], home: str
 ) -> SnapshotList:
-    """`writers` and `homes` are those whose backups count as the user's present ones."""
+    """`writers` and `home` are those whose backups count as the user's present ones."""
     histories = {each.label.writer: each.label.history for each in found}
     location = shelf.destination.location
 
@@ -147,48 +151,22 @@ def _document(
         if backup.is_damaged:
             return DAMAGED
         if label.writer not in writers:
-            return EARLIER_CLUSTER if label.home in homes else OTHER_HOME
+            return EARLIER_CLUSTER if label.home == home else OTHER_HOME
         return "" if label.history == histories[label.writer] else EARLIER_HISTORY
 
+    def row(backup: Backup) -> SnapshotRow:
+        label = backup.label
+        return {**listed(backup, kept(backup)), "history": label.history_id, "parent": label.parent}
+
     with reading_backups(location):
-        periods = _periods(shelf, found)
+        damaged = {path.removeprefix(f"{location}/") for path in damaged_paths(data, location)}
+        periods = [e for each in histories_in(shelf, found) for e in periods_of(each, damaged)]
     return {
-        "snapshots": [listed(each, kept(each)) for each in found],
+        "snapshots": [*map(row, found)],
         "periods": periods,
         "directory": location,
         "verified": read_verification(data, location),
     }
-
-
-def _periods(shelf: Shelf, found: list[Backup]) -> list[Period]:
-    periods, open_periods = list[Period](), dict[str, Period]()
-    for backup in (each for each in found if not each.is_damaged):
-        label, period = backup.label, open_periods.get(backup.label.recording)
-        if period and period["first_revision"] <= label.revision <= period["last_revision"]:
-            period["snapshots"].append(backup.path)
-        elif files := shelf.after(backup, intact=True):
-            open_periods[label.recording] = period = {
-                "cluster": label.cluster,
-                "first_revision": label.revision,
-                "first_time": label.time,
-                "last_revision": shelf.reach(backup, intact=True),
-                "last_time": time_text(files[-1].time_ms),
-                "snapshots": [backup.path],
-                "file_bytes": sum(each.size_bytes for each in files),
-            }
-            periods.append(period)
-    return [each for each in periods if each["last_revision"] > each["first_revision"]]
-
-
-def time_text(time_ms: float) -> str:
-    """RFC 3339 UTC."""
-    return rfc3339(datetime.fromtimestamp(time_ms / 1e3, UTC))
-
-
-def period_after(row: ListedSnapshot, found: SnapshotList) -> Period | None:
-    """The period that continues a snapshot with later changes."""
-    periods = (each for each in found["periods"] if row["path"] in each["snapshots"])
-    return next((each for each in periods if each["last_revision"] > row["revision"]), None)
 
 
 def listed(backup: Backup, kept: str = "") -> ListedSnapshot:
@@ -217,60 +195,14 @@ def directory_of(cluster: str, data: Path) -> str:
     return configured or remembered_directory(cluster)
 
 
+def asked_by(data: Path) -> Asked:
+    """The request `latest` of the cluster with a data directory."""
+    return Asked(home=home_id(), writer=writer_id(data, read_record(data)))
+
+
 def is_own(backup: Backup, data: Path) -> bool:
     """Whether the cluster with this data directory has written a backup."""
     return backup.label.writer == writer_id(data, read_record(data))
-
-
-def choose_latest(cluster: str, found: SnapshotList) -> Latest:
-    """The cluster's newest backup with keys or changes, or else the newest from before a wipe.
-
-    The first backup after a wipe is empty, and nothing is restored from that. A backup of another
-    machine may be of an unrelated cluster, so the user has to name it.
-
-    Raises:
-        BadRequest: there is none.
-    """
-    if not found["directory"]:
-        raise BadRequest(f"cluster {cluster!r} has no scheduled backups", hint=WITHOUT_DIRECTORY)
-    rows = found["snapshots"]
-
-    def has_keys(row: ListedSnapshot) -> bool:
-        return row["keys"] > 0 or period_after(row, found) is not None
-
-    usable = [each for each in rows if each["kept"] not in (DAMAGED, OTHER_HOME)]
-    foreign = [each for each in rows if each["kept"] == OTHER_HOME and has_keys(each)]
-    ranked = sorted(usable, key=lambda each: (has_keys(each), each["kept"] != EARLIER_CLUSTER))
-    if foreign and not (ranked and has_keys(ranked[-1])):
-        raise BadRequest(
-            f"the backups with keys in {found['directory']} are {OTHER_HOME}",
-            hint=f"if they are of this cluster, name their directory: {quote(found['directory'])}",
-        )
-    if not ranked:
-        raise BadRequest(
-            f"cluster {cluster!r} has no intact backup in {found['directory']}",
-            hint=f"check that its disk is mounted, or see conclave snapshot ls -c {cluster}",
-        )
-    chosen = ranked[-1]
-    before, after = rows[: rows.index(chosen)], rows[rows.index(chosen) + 1 :]
-    warnings = [
-        f"the newer backup {each['path']} was skipped, because it "
-        + (f"is {each['kept']}" if each["keys"] or each["kept"] == DAMAGED else "has no keys")
-        for each in after
-        if each["kept"] != OTHER_HOME
-    ][-1:]
-    if chosen["kept"]:
-        warnings.append(f"the latest backup is {chosen['kept']}")
-    if not chosen["quorum"]:
-        warnings.append("the latest backup was taken without a quorum, so it may lack writes")
-    ended = [each for each in before if each["kept"] in (EARLIER_HISTORY, EARLIER_CLUSTER)]
-    if ended and ended[-1]["kept"] != chosen["kept"]:
-        if ended[-1]["keys"] > chosen["keys"]:
-            warnings.append(f"a backup {ended[-1]['kept']} has more keys: {ended[-1]['path']}")
-        elif not chosen["keys"] and has_keys(ended[-1]):
-            time = (period_after(ended[-1], found) or {"last_time": ended[-1]["time"]})["last_time"]
-            warnings.append(f"for the state {ended[-1]['kept']}, restore with --at {time}")
-    return Latest(chosen, warnings)
 
 
 def name_backup(hint: str, cluster: str, data: Path | None = None) -> str:
@@ -291,25 +223,50 @@ def newest_backup(cluster: str, data: Path) -> NewestBackup | None:
     """The newest state in the scheduled backups; None = there is none, or it was not found."""
     if (latest := _latest(cluster, data)) is None:
         return None
-    found, snapshot = latest
-    period = period_after(snapshot, found)
-    revision = period["last_revision"] if period else snapshot["revision"]
-    return NewestBackup(revision or 0, _named(restore_command("FILE", cluster), cluster, data)[0])
+    return NewestBackup(latest.plan.revision, _naming(restore_command("FILE", cluster), latest))
 
 
-def _latest(cluster: str, data: Path | None) -> tuple[SnapshotList, ListedSnapshot] | None:
-    """None = there is no backup, or its disk does not respond within `HINT_S`."""
-    results: list[tuple[SnapshotList, ListedSnapshot]] = []
+class _Latest(NamedTuple):
+    """The state that a hint names."""
+
+    directory: str
+    plan: Plan
+    options: str
+    """They choose it, because the newest state is refused."""
+
+
+def _latest(cluster: str, data: Path | None) -> _Latest | None:
+    """None = no backup has keys, or their disk does not respond within `HINT_S`."""
+    results: list[_Latest] = []
 
     def look() -> None:
         with suppress(ClusterError, OSError):
-            found = listing(cluster, data=data)
-            results.append((found, choose_latest(cluster, found).snapshot))
+            results.append(_read_latest(cluster, data or describe(cluster).directory))
 
     thread = Thread(target=look, daemon=True)
     thread.start()
     thread.join(HINT_S)
-    return results[0] if results else None
+    return next((each for each in results if each.plan.revision > 1), None)
+
+
+def _read_latest(cluster: str, data: Path) -> _Latest:
+    """It reads only names. Among several histories, the user has to choose."""
+    if not (location := directory_of(cluster, data)):
+        raise BadRequest("there are no scheduled backups")
+    known, shelf = (
+        known_shortfall(cluster, data, location),
+        shelf_at(location, data, is_named=False),
+    )
+    histories = histories_in(shelf, of_one_cluster(shelf, cluster, is_named=False))
+    holdings, asked = Holdings(location, [(each,) for each in histories], known), asked_by(data)
+    try:
+        return _Latest(location, choose(holdings, asked), "")
+    except NotExact as error:
+        if not (candidates := error.data["candidates"]):
+            raise
+    last = max(candidates, key=itemgetter("revision"))
+    plan = choose(holdings, asked._replace(revision=last["revision"], history=last["history"]))
+    return _Latest(location, plan, f" {options_of(last)}" if len(candidates) == 1 else "")
 
 
 def _named(hint: str, cluster: str, data: Path | None) -> tuple[str, str]:
@@ -318,13 +275,16 @@ def _named(hint: str, cluster: str, data: Path | None) -> tuple[str, str]:
         return hint, ""
     if (latest := _latest(cluster, data)) is None:
         return hint, ""
-    found, snapshot = latest
-    if not ((period := period_after(snapshot, found)) or snapshot["keys"]):
-        return hint, ""
-    key = " --identity KEY" * snapshot["path"].endswith(encryption.SUFFIX)
-    sources = {"snapshot restore": LATEST, "--from-snapshot": quote(found["directory"])}
-    named = re.sub(PLACEHOLDER, lambda words: f"{words[1]} {sources[words[1]]}{key}", hint)
-    return named, age_text(period["last_time"] if period else snapshot["time"])
+    span = latest.plan.span
+    changed = [each.time_ms for each in span.files if each.last > each.after]
+    time_ms = max([ms_of(span.snapshot.label.time), *changed[-1:]])
+    return _naming(hint, latest), age_text(time_text(time_ms / 1e3))
+
+
+def _naming(hint: str, latest: _Latest) -> str:
+    options = latest.options + (" --identity KEY" if latest.plan.span.snapshot.file_sha256 else "")
+    sources = {"snapshot restore": LATEST, "--from-snapshot": quote(latest.directory)}
+    return re.sub(PLACEHOLDER, lambda words: f"{words[1]} {sources[words[1]]}{options}", hint)
 
 
 def age_text(time: str) -> str:

@@ -62,6 +62,19 @@ class Label(msgspec.Struct, frozen=True, kw_only=True):
     before_compaction: bool = False
     """A repair has taken it. It may be the only copy of the history that was then compacted."""
 
+    cluster_id: int | None = None
+    """Of a connected cluster, which several supervisors may record; 0 = it is a local one."""
+    parent: str | None = None
+    """The `history_id` whose data the history began with; None = none is known."""
+    found: dict[str, tuple[int, int]] | None = None
+    """The histories that the destination had when this one began, each with its last revision and
+    the time of its last file in milliseconds. None = it began before 0.12.0."""
+
+    @property
+    def history_id(self) -> str:
+        """The name of its history for users."""
+        return f"{self.writer[:6]}-{self.history}"
+
     def header(self) -> bytes:
         """The beginning of the gzip file."""
         content = msgspec.json.encode(self)

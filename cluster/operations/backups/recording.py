@@ -26,6 +26,7 @@ from conclave.cluster.operations.backups.record import (
 from conclave.cluster.operations.changes.layout import AUTH_BUCKETS, Users, recording_prefix
 from conclave.cluster.operations.changes.recorder import Job, Recorder, Report
 from conclave.cluster.operations.destination.interface import Destination, destination_at
+from conclave.cluster.operations.times.clock import Clock
 from conclave.cluster.settings.backups import check_outside
 from conclave.node.client.etcd_client import EtcdClient
 from conclave.node.storage.snapshot_file import SnapshotFile
@@ -36,8 +37,8 @@ SNAPSHOT_S: Final = 30.0
 
 
 def record(
-    access: Access, location: str, encrypt_to: str, lag_ms: int
-) -> Generator[Report | None, bool, str]:
+    access: Access, location: str, encrypt_to: str, lag_ms: int, clock: Clock
+) -> Generator[Report | None, bytes, str]:
     """As `Recorder.run`. It also raises `ClusterError`."""
     status, data, destination = access.running, access.data, destination_at(location)
     if destination.path:
@@ -67,6 +68,7 @@ def record(
             prefix=recording_prefix(status["cluster"], writer_id(data, record_with_token(data))),
             encrypt_to=encrypt_to,
             lag_s=lag_ms / 1e3,
+            clock=clock,
             endpoints=endpoints,
             connect=connect,
             cluster_id=expected_cluster_id(status) or 0,

@@ -25,6 +25,7 @@ from conclave.cluster.model.errors import (
     StartFailed,
 )
 from conclave.cluster.model.hints import FREE_SPACE, LARGER_QUOTA, for_cluster
+from conclave.cluster.operations.backups.histories.origin import note_restore
 from conclave.cluster.operations.backups.read import (
     Copy,
     Input,
@@ -123,6 +124,7 @@ def seed(site: Site, folder: Path) -> Seeded:
                 text = f"{path} is not the snapshot file that this cluster was created from"
                 raise ConfigError(text)
             prepare_first(site, snapshot, folder)
+            note_restore(site.paths.data, snapshot.name)
         except ConfigError as error:
             hint = f"conclave up -c {unused_name()} --from-snapshot FILE, with another backup"
             raise StartFailed(str(error), hint=hint, data={"snapshot": path}) from error

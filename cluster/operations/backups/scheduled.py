@@ -27,6 +27,14 @@ from conclave.cluster.model.errors import Degraded
 from conclave.cluster.operations.backups import files, lineage
 from conclave.cluster.operations.backups.catalogue import listed
 from conclave.cluster.operations.backups.compression import has_content
+from conclave.cluster.operations.backups.histories.origin import (
+    First,
+    Origin,
+    forget_restore,
+    last_restore,
+    origin_of,
+)
+from conclave.cluster.operations.backups.histories.survey import histories_in
 from conclave.cluster.operations.backups.label import ENVELOPE_SUFFIX, SUFFIXES, Backup, Label
 from conclave.cluster.operations.backups.newest import Newest
 from conclave.cluster.operations.backups.record import (
@@ -66,7 +74,8 @@ class Settings(NamedTuple):
     keep: int
     encrypt_to: str = ""
     before_compaction: bool = False
-    """As in `Label`."""
+    cluster_id: int = 0
+    """Both are as in `Label`."""
 
 
 class Outcome(TypedDict):
@@ -105,6 +114,7 @@ def take(choose: Choose, settings: Settings) -> Outcome:
         newest, is_new = series.add(snapshot, summary, member.doubt)
     confirmed, outline = None if member.doubt else began, lineage.outline_of(snapshot)
     series.save_record(newest, outline, confirmed)  # the recorder looks for the file that it names
+    forget_restore(settings.data, series.restored)
     deleted = series.prune(newest)
     series.save_record(newest, outline, confirmed)  # with the files that were found damaged
     named = [each for each in series.found if each.label.cluster == settings.cluster]
@@ -137,6 +147,7 @@ class _Series:
             self._record = record_with_token(data).about(destination.location)
         self._writer = writer_id(data, self._record)
         self._recording = self._present_recording()
+        self.restored = last_restore(data)
         self._shelf = Shelf(destination, damaged_paths(data, destination.location))
         self.found = self._shelf.backups
         """Of all clusters, the newest last."""
@@ -167,7 +178,7 @@ class _Series:
         """
         settings, time = self._settings, rfc3339(datetime.now(UTC))
         sequence, name = self._next_name(time)
-        history = sequence
+        continued: Label | None = None
         for previous in reversed(self._own()):
             if (old := self._open(previous)) is None:
                 continue
@@ -183,16 +194,20 @@ class _Series:
             elif self._could_stand_in(previous, summary) and lineage.has_all(old, snapshot):
                 return previous, False
             else:
-                history = label.history
+                continued = label
             del old  # frees its disk space
             break
+        if continued is None:
+            origin = self._origin_of(snapshot)
+        else:
+            origin = Origin(continued.parent, continued.found)
         label = Label(
             name=name,
             cluster=settings.cluster,
             home=home_id(),
             writer=self._writer,
             sequence=sequence,
-            history=history,
+            history=continued.history if continued else sequence,
             time=time,
             revision=summary.revision,
             compacted=lineage.compacted(snapshot),
@@ -202,10 +217,28 @@ class _Series:
             quorum=not doubt,
             recording=self._recording,
             before_compaction=settings.before_compaction,
+            cluster_id=settings.cluster_id,
+            parent=origin.parent,
+            found=origin.found,
         )
         added = files.add(snapshot, label, self._destination, self._scratch, settings.encrypt_to)
         self.found.append(added)
         return added, True
+
+    def _origin_of(self, snapshot: SnapshotFile) -> Origin:
+        def is_related(backup: Backup) -> bool | None:
+            """Two new clusters may begin with the same writes. A restored one has more revisions
+            than its log has entries."""
+            if (old := self._open(backup)) is None:
+                return None
+            if 0 < snapshot.position()[1] < snapshot.revision() - 1:
+                return lineage.shares_writes(old, snapshot)
+            return backup.label.revision > 1 and not lineage.reason_to_keep(old, snapshot)
+
+        settings = self._settings
+        named = (each for each in self.found if each.label.cluster == settings.cluster)
+        first = First(self._writer, settings.cluster_id, snapshot.revision())
+        return origin_of(first, self.restored, histories_in(self._shelf, named), is_related)
 
     def _could_stand_in(self, previous: Backup, summary: Summary) -> bool:
         label, is_encrypted = previous.label, bool(self._settings.encrypt_to)

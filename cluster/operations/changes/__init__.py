@@ -8,4 +8,5 @@ A *recording* is an unbroken series of such files. A gap ends it, and the next o
 
 layout     the content and the names of the files
 bookmark   how far the recording is, so that another process can continue it
+timing     when each revision was the cluster's; `nudge` has the supervisor's requests
 """

@@ -42,6 +42,8 @@ class Bookmark(msgspec.Struct, frozen=True, kw_only=True):
     revision: int
     checksum: int | None = None
     """Of the last event of that revision; None = the recording began after it."""
+    time_s: float = 0.0
+    """Of the last batch, or the beginning of the recording, on the steady clock."""
     leases: int
     """A checksum of the IDs."""
     users: tuple[int, bool]

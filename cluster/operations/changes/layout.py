@@ -20,6 +20,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from conclave.cluster.operations.destination import encryption
+from conclave.cluster.operations.times.entry import Entry
 
 FOLDER: Final = "changes"
 RECORDING: Final = re.compile(r"[\w.-]+-[0-9a-f]{6}-\d{8}T\d{6}Z-[0-9a-f]{6}", re.ASCII)
@@ -49,8 +50,14 @@ class Batch(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """An encoded `WatchResponse`, with the events of whole revisions."""
     marks: list[tuple[int, int]] = []
     """Times, each with the last revision that had arrived by then. The last is that of `events`."""
+    skew_ms: int | None = None
+    """That of the clock for `time_ms` and the marks. None = the batch is from before 0.12.0."""
+    times: list[tuple[int, int, int, int]] = []
+    """Each is an `Entry` in milliseconds. Its times are relative to `steady_s`."""
+    since_ms: int = 0
+    """Its leases and users have changed within this time before it."""
     is_late: bool = False
-    """Some events were read from the history, so they happened before their marks."""
+    """Only without `skew_ms`: some events happened long before their marks."""
     granted: dict[int, int] = {}
     """The TTLs of new leases, by their IDs."""
     revoked: list[int] = []
@@ -58,6 +65,19 @@ class Batch(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """All leases, if the recorder does not know which ones were revoked."""
     users: Users | None = None
     """All users and roles, if any has changed."""
+
+    @property
+    def steady_s(self) -> float:
+        """`time_ms` on the steady clock."""
+        return (self.time_ms - (self.skew_ms or 0)) / 1e3
+
+    def entries(self) -> Iterator[Entry]:
+        """The facts in `times` and `marks`."""
+        end_s, skew_s = self.steady_s, (self.skew_ms or 0) / 1e3
+        for revision, seen_ms, confirmed_ms, skew_ms in self.times:
+            yield Entry(revision, end_s + seen_ms / 1e3, end_s + confirmed_ms / 1e3, skew_ms / 1e3)
+        for time_ms, revision in self.marks:
+            yield Entry(revision, time_ms / 1e3 - skew_s, skew_s=skew_s)
 
     def packed(self) -> bytes:
         """The gzip member. Its level is the fastest, because the nodes share the CPUs."""

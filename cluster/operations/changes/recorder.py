@@ -19,7 +19,7 @@ from datetime import UTC, datetime
 from functools import cache
 from itertools import cycle
 from pathlib import Path
-from typing import Final, TypedDict
+from typing import Final, NamedTuple, TypedDict
 
 from msgspec.structs import replace
 
@@ -29,9 +29,12 @@ from conclave.cluster.operations.changes import bookmark
 from conclave.cluster.operations.changes.bookmark import Bookmark
 from conclave.cluster.operations.changes.extras import Extras
 from conclave.cluster.operations.changes.feed import Feed, Gap
-from conclave.cluster.operations.changes.layout import MARK_MS, Batch, Users
+from conclave.cluster.operations.changes.layout import MARK_MS, Users
+from conclave.cluster.operations.changes.nudge import SAVE_TIMES
+from conclave.cluster.operations.changes.timing import Timing
 from conclave.cluster.operations.changes.writer import Piece, Writer
 from conclave.cluster.operations.destination.interface import Destination
+from conclave.cluster.operations.times.clock import Clock
 from conclave.node.client.etcd_client import ClientError, EtcdClient, Unreachable
 from conclave.node.client.token import REJECTED
 from conclave.node.proto import rpc
@@ -40,7 +43,8 @@ BURST_S: Final = MARK_MS / 1e3
 BURST_BYTES: Final = 256 << 10
 """After a larger burst, more is likely to wait."""
 BATCH_BYTES: Final = 4 << 20
-POLL_S_MAX: Final = 1.0
+POLL_S_MAX: Final = 0.5
+"""Each poll confirms a revision for the next `TOLERANCE_S`."""
 REQUEST_S: Final = (1.0, 2.0, 5.0)
 """Timeouts, by the failures in a row. So a paused member is left soon, but a slow one works."""
 STUCK_S: Final = 5.0
@@ -58,12 +62,15 @@ class Report(TypedDict):
     """The last one that is saved."""
     saved_s: float | None
     """All writes before this time of `now_s` are saved; None = no poll has confirmed that yet."""
+    timed_s: float
+    """The saved batches have the times up to this one of `now_s`. An idle recorder writes none,
+    unless it is asked to."""
     error: str
     """Why the destination does not get the changes; "" = it does."""
 
 
-Steps = Generator[Report | None, bool, None]
-"""Yields several times a second. The value that it receives asks it to save at once."""
+Steps = Generator[Report | None, bytes, None]
+"""Yields several times a second. It receives `SAVE` and `SAVE_TIMES`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,6 +83,8 @@ class Job:
     """Of the recording's name."""
     encrypt_to: str
     lag_s: float
+    clock: Clock
+    """The supervisor's."""
     endpoints: Sequence[str]
     connect: Callable[[str, float], EtcdClient]
     """Returns a client of an endpoint, with a timeout."""
@@ -86,6 +95,14 @@ class Job:
     """From an endpoint."""
     has_snapshot: Callable[[str], bool]
     """As for `Writer`."""
+
+
+class Poll(NamedTuple):
+    """One linearizable read. The times are those of `now_s`."""
+
+    revision: int
+    asked_s: float
+    answered_s: float
 
 
 class Recorder:
@@ -102,9 +119,16 @@ class Recorder:
         self._end: Bookmark
         """After the changes that were taken from the feed. It exists with the writer."""
         self._events: list[bytes] = []
-        self._marks: list[tuple[int, int]] = []
-        """Both are of the next batch."""
-        self._is_late = True
+        self._marks: list[tuple[float, int]] = []
+        """Both are of the next batch. The times are steady."""
+        self._timing = Timing(job.clock, job.data)
+        self._extras_s = 0.0
+        """The batches have the leases and users up to this steady time."""
+        self._has_changes = False
+        """Whether the writer has more than times to save."""
+        self._lacks_times = False
+        """Whether the last batch has events that no poll had confirmed."""
+        self._times_asked_s = self._sealed_poll_s = self._timed_s = 0.0
         self._complete_s = 0.0
         """The batches that the writer has got have all changes up to this time."""
         self._asked_s = 0.0
@@ -114,7 +138,7 @@ class Recorder:
         self._served_s = now_s()
         self._reported: Report | None = None
 
-    def run(self) -> Generator[Report | None, bool, str]:
+    def run(self) -> Generator[Report | None, bytes, str]:
         """Record until there is a gap, and return its reason. Yields like `Steps`.
 
         Raises:
@@ -123,7 +147,7 @@ class Recorder:
         try:
             yield from self._try_members()
         except Gap as gap:
-            self._seal()
+            self._seal(for_times=True)
             yield from self._await(lambda writer: writer.is_done)
             bookmark.end_recording(self._job.data)
             return str(gap)
@@ -155,17 +179,15 @@ class Recorder:
         """Record from one member. Returns if the writer is full. The watch then ends, because a
         watcher that does not read costs the member memory and CPU time."""
         writer = self._writer or self._begin(client)
-        polled_s, wanted = now_s(), self._read(client).revision
-        if wanted < self._end.revision:
-            raise Gap(f"the cluster went back from revision {self._end.revision} to {wanted}")
-        self._is_late, is_open, moved_s = wanted > self._end.revision, True, polled_s
+        poll = self._poll(client)
+        is_open, moved_s = True, poll.asked_s
         with closing(Feed(client, self._end.revision, self._end.checksum)) as feed:
             while not writer.is_full:
                 size = self._take(feed, BURST_S / 10 if is_open else BURST_S)
                 self._extras.read_ttls(client)
                 moved_s = now_s() if feed.has_received or not is_open else moved_s
-                if is_open and feed.revision >= wanted:
-                    self._confirm(client, polled_s)
+                if is_open and feed.revision >= poll.revision:
+                    self._confirm(client, poll)
                     is_open = False
                 elif now_s() > moved_s + self._stuck_s:
                     self._stuck_s *= 2
@@ -174,12 +196,19 @@ class Recorder:
                 elif sum(map(len, self._events)) > BATCH_BYTES or self._is_old():
                     self._seal()
                 yield from self._step(writer)
-                due_s = polled_s if self._asked_s > polled_s else polled_s + self._poll_s
+                due_s = poll.asked_s + (0.0 if self._asked_s > poll.asked_s else self._poll_s)
                 if not is_open and now_s() >= due_s:
-                    polled_s, wanted, is_open = now_s(), self._read(client).revision, True
+                    poll, is_open = self._poll(client), True
                 elif 0 < size < BURST_BYTES and not is_open:
                     time.sleep(max(0.0, min(BURST_S, due_s - now_s())))
         self._seal()
+
+    def _poll(self, client: EtcdClient) -> Poll:
+        self._timing.read_record()
+        asked_s, revision = now_s(), self._read(client).revision
+        if revision < self._end.revision:
+            raise Gap(f"the cluster went back from revision {self._end.revision} to {revision}")
+        return Poll(revision, asked_s, now_s())
 
     def _read(self, client: EtcdClient) -> rpc.ResponseHeader:
         """The header of a linearizable read, if the member belongs to the recorded cluster."""
@@ -204,50 +233,59 @@ class Recorder:
                 encrypt_to=job.encrypt_to,
                 cluster_id=header.cluster_id,
                 revision=header.revision,
+                time_s=self._timing.now_s(),
                 leases=extras.lease_sum,
                 users=extras.users,
             )
             bookmark.write_bookmark(job.data, start)
         pause_s = 0.9 * (job.lag_s - 2 * self._poll_s)
-        self._end = start
+        self._end, self._extras_s = start, start.time_s
+        self._timing.begin(start.revision, start.time_s)
         self._writer = Writer(job.destination, job.data, start, pause_s, job.has_snapshot)
         return self._writer
 
     def _take(self, feed: Feed, wait_s: float) -> int:
         """Add the events that have arrived to the next batch, and return their size."""
         events, leases = feed.take(wait_s)
+        if self._timing.has_stepped:
+            self._seal(for_times=True)
         if events:
             self._events.append(events)
-            self._marks.append((_time_ms(), feed.revision))
+            self._marks.append((self._timing.now_s(), feed.revision))
             self._extras.note_leases(leases)
             self._end = replace(self._end, revision=feed.revision, checksum=feed.checksum)
         return len(events)
 
     def _is_old(self) -> bool:
         """Whether the next batch should not wait for a watch that is behind."""
-        return bool(self._marks) and _time_ms() > self._marks[0][0] + 1.5e3 * self._poll_s
+        return bool(self._marks) and self._timing.now_s() > self._marks[0][0] + 1.5 * self._poll_s
 
-    def _confirm(self, client: EtcdClient, polled_s: float) -> None:
+    def _confirm(self, client: EtcdClient, poll: Poll) -> None:
         """End a poll whose revision has arrived."""
+        steady_s = self._timing.steady_s
+        self._timing.confirm(poll.revision, steady_s(poll.asked_s), steady_s(poll.answered_s))
         self._extras.poll(client)
-        self._seal()
-        self._is_late, self._failures, self._served_s = False, 0, now_s()
-        self._stuck_s = STUCK_S
+        if self._seal(for_times=self._lacks_times or self._times_asked_s > self._sealed_poll_s):
+            self._sealed_poll_s = poll.asked_s
+        self._failures, self._served_s, self._stuck_s = 0, now_s(), STUCK_S
         if self._extras.is_complete:
-            self._complete_s = polled_s
+            self._complete_s, self._extras_s = poll.asked_s, steady_s(poll.asked_s)
 
-    def _seal(self) -> None:
-        """Give the next batch to the writer, unless nothing has changed."""
+    def _seal(self, *, for_times: bool = False) -> bool:
+        """Give the next batch to the writer. Without changes, there is one only `for_times`."""
         extras = self._extras
-        if self._writer is None or not ((news := extras.news()) or self._events):
-            return
-        events, time_ms = b"".join(self._events), _time_ms()
-        batch = Batch(
-            time_ms=time_ms, events=events, marks=self._marks, is_late=self._is_late, **news
-        )
+        if self._writer is None or not ((news := extras.news()) or self._events or for_times):
+            return False
+        self._has_changes |= bool(news or self._events)
+        times = self._timing.seal(self._marks)
+        self._lacks_times = bool(self._events) and not times.is_exact
+        batch = times.batch(self._extras_s, events=b"".join(self._events), **news)
         self._events, self._marks = [], []
-        self._end = replace(self._end, leases=extras.lease_sum, users=extras.users)
-        self._writer.add(Piece(batch.packed(), time_ms, self._end, self._complete_s))
+        facts = {"leases": extras.lease_sum, "users": extras.users, "time_s": times.time_s}
+        self._end = replace(self._end, **facts)
+        skew_ms = batch.skew_ms if times.is_exact else None
+        self._writer.add(Piece(batch.packed(), batch.time_ms, self._end, self._complete_s, skew_ms))
+        return True
 
     def _await(self, condition: Callable[[Writer], bool]) -> Steps:
         while self._writer is not None and not condition(self._writer):
@@ -258,8 +296,10 @@ class Recorder:
     def _step(self, writer: Writer) -> Steps:
         if writer.is_lost:
             raise Gap("its earlier files are gone")
-        if (yield self._report()):
+        if nudges := (yield self._report()):
             self._asked_s = now_s()
+            if SAVE_TIMES in nudges and self._sealed_poll_s + POLL_S_MAX < self._asked_s:
+                self._times_asked_s = self._asked_s
         if (oldest := writer.oldest) and oldest.complete_before_s < self._asked_s:
             writer.hurry()
 
@@ -267,12 +307,16 @@ class Recorder:
         """None = there is no news."""
         if (writer := self._writer) is None:
             return None
-        oldest, error = writer.oldest, writer.error or self._extras.error
+        if writer.oldest is None:
+            self._has_changes, self._timed_s = False, self._sealed_poll_s
+        oldest = writer.oldest if self._has_changes else None
+        error = (writer.error if self._has_changes else None) or self._extras.error
         report: Report = {
             "recording": self._end.recording,
             "endpoint": self._endpoint,
             "revision": writer.saved.revision,
             "saved_s": (oldest.complete_before_s if oldest else self._complete_s) or None,
+            "timed_s": self._timed_s,
             "error": _text_of(error) if error else "",
         }
         previous, self._reported = self._reported, report
@@ -283,7 +327,3 @@ def _text_of(error: BaseException) -> str:
     if isinstance(error, ClusterError):
         return error.message
     return (isinstance(error, OSError) and error.strerror) or str(error)
-
-
-def _time_ms() -> int:
-    return time.time_ns() // 1_000_000

@@ -11,5 +11,4 @@ restore     these steps in their order, and their report
 job         a restore for the management socket
 reading     `kv get --at` and `--from`, which read the same sources
 spool       keeps the plan on disk if it is large
-timeline    the supervisor's record of revisions by time, for `--at`; see also `moment`
 """

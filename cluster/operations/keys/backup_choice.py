@@ -5,8 +5,8 @@ from __future__ import annotations
 
 import os
 import tempfile
-from contextlib import suppress
-from datetime import datetime
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from shlex import quote
 
@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from conclave.cluster.model.backup import LATEST
 from conclave.cluster.model.document import StatusDocument
-from conclave.cluster.model.errors import BadRequest
+from conclave.cluster.model.errors import BadRequest, NotExact
 from conclave.cluster.model.restored_keys import RevisionAt
 from conclave.cluster.operations.backups import before_compaction, catalogue
 from conclave.cluster.operations.backups.state import State, Wanted, build
@@ -56,7 +56,8 @@ def named_build(
         found = deletion.in_backups(request, deletion.Backups(wanted, cluster, data))
     if found is None:
         return build(wanted, cluster, data, directory)
-    state = build(wanted._replace(revision=found.revision), cluster, data, directory)
+    chosen = wanted._replace(revision=found.revision, history=found.history)
+    state = build(chosen, cluster, data, directory)
     return state._replace(warnings=[*found.warnings, *state.warnings], notes=tuple(found.notes))
 
 
@@ -84,8 +85,10 @@ def state_for(
         return None
     has_backups = bool(catalogue.directory_of(cluster, data))
     if params.at and at is None:
-        wanted = Wanted.of(LATEST, params)
-        return build(wanted, cluster, data, directory) if has_backups else None
+        with _from_latest():
+            return (
+                build(Wanted.of(LATEST, params), cluster, data, directory) if has_backups else None
+            )
     if not history.is_compacted(revision := at["revision"] if at else params.revision or 0):
         return None
     saved = before_compaction.saved_in(ClusterPaths(data, Path()).snapshots)
@@ -94,60 +97,31 @@ def state_for(
     try:
         if path := next((each.path for each in local if revision in each.revisions), None):
             wanted = by_revision._replace(source=str(path))
-            return _timed(build(wanted, cluster, data, directory), at)
+            return build(wanted, cluster, data, directory)._replace(at=at)
         if has_backups:
-            return _from_backups(params, by_revision, at, cluster, data)
+            with _from_latest():
+                return build(by_revision, cluster, data, directory, present=True)._replace(at=at)
     except NoKey as error:
         error.message = f"{Compacted(revision).message}, and the backup {error.message}"
         raise
     except BadRequest as error:
-        compacted = _not_in_backups(revision, error, cluster, data)
-        raise _naming_snapshot(saved, compacted) or compacted from error
+        if named := _naming_snapshot(saved, Compacted(revision)):
+            raise named from error
+        error.message = f"{Compacted(revision).message}, and {error.message}"
+        raise
     if named := _naming_snapshot(saved, Compacted(revision)):
         raise named
     return None
 
 
-def _from_backups(
-    params: FromSource, by_revision: Wanted, at: RevisionAt | None, cluster: str, data: Path
-) -> State:
-    """Recorded changes have exact times. In a gap of them, a later snapshot has the revision."""
-
-    def built(wanted: Wanted) -> State:
-        return build(wanted, cluster, data, Path(tempfile.gettempdir()), present=True)
-
-    if at is None:
-        return built(by_revision)
+@contextmanager
+def _from_latest() -> Iterator[None]:
+    """The request has named no source, and the cluster's own history may lack the candidates."""
     try:
-        state = built(by_revision._replace(at=params.at, revision=None))
-    except BadRequest:
-        with suppress(BadRequest):
-            return _timed(built(by_revision), at)
-        raise
-    if state.facts["revision"] < at["revision"]:
-        with suppress(BadRequest):
-            return _timed(built(by_revision), at)
-    return state
-
-
-def _timed(state: State, at: RevisionAt | None) -> State:
-    """Add the time for which a revision was chosen."""
-    if at is None:
-        return state
-    at_ms = datetime.fromisoformat(at["time"]).timestamp() * 1e3
-    return state._replace(at_ms=round(at_ms), uncertain_ms=at["uncertain_ms"])
-
-
-def _not_in_backups(revision: int, error: BadRequest, cluster: str, data: Path) -> Compacted:
-    compacted = Compacted(revision)
-    compacted.message += f", and {error.message}"
-    compacted.hint = error.hint
-    with suppress(BadRequest):
-        rows = catalogue.listing(cluster, data=data)["snapshots"]
-        if any(e["kept"] in (catalogue.EARLIER_HISTORY, catalogue.EARLIER_CLUSTER) for e in rows):
-            compacted.data["cause"] = "the backups before a restore or a wipe were left out"
-            compacted.hint = "to read those too, add --from latest"
-    return compacted
+        yield
+    except NotExact as error:
+        candidates = [{**each, "source": LATEST} for each in error.data["candidates"]]
+        raise NotExact.among(error.message, error.data["cause"], candidates) from error
 
 
 def _naming_snapshot(saved: list[before_compaction.Saved], error: Compacted) -> Compacted | None:
@@ -165,11 +139,3 @@ def _naming_snapshot(saved: list[before_compaction.Saved], error: Compacted) -> 
 def source_name(state: State) -> str:
     """For the report: a snapshot, or the directory that also has its changes."""
     return os.path.dirname(state.facts["path"]) if state.facts["changes"] else state.facts["path"]
-
-
-def revision_at(state: State) -> RevisionAt | None:
-    """For the report; None = no time was asked for."""
-    if state.at_ms is None:
-        return None
-    time, revision = catalogue.time_text(state.at_ms), state.facts["revision"]
-    return {"time": time, "revision": revision, "uncertain_ms": state.uncertain_ms}

@@ -108,8 +108,7 @@ def _from_snapshot(request: Request, state: State | None, asked: rpc.RangeReques
     response.header.revision = snapshot.newest
     if state is None:
         return Past(response, request.snapshot, None, snapshot.warnings)
-    name, at = backup_choice.source_name(state), backup_choice.revision_at(state)
-    return Past(response, name, at, state.warnings)
+    return Past(response, backup_choice.source_name(state), state.at, state.warnings)
 
 
 def _response(asked: rpc.RangeRequest, found: Iterable[kv_pb2.KeyValue]) -> rpc.RangeResponse:

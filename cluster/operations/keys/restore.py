@@ -96,7 +96,7 @@ class KeyRestore:
         self._warnings, self._state, self._source = list(warnings), state, request.snapshot
         if state is not None:
             self._warnings += state.warnings
-            self._source, at = backup_choice.source_name(state), backup_choice.revision_at(state)
+            self._source, at = backup_choice.source_name(state), state.at
             is_scheduled = BACKUP_NAME.fullmatch(os.path.basename(state.facts["path"]))
             snapshot = request.snapshot or (LATEST if is_scheduled else state.facts["path"])
             source = {"snapshot": snapshot, "revision": state.facts["revision"]}

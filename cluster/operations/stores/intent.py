@@ -29,10 +29,10 @@ from conclave.cluster.host.ownership import inner_folder
 from conclave.cluster.host.places import is_mount_point, read_json, write_json
 from conclave.cluster.model.errors import ClusterError, Conflict
 from conclave.cluster.model.recovery import Replaced
-from conclave.cluster.operations.keys import timeline_file
 from conclave.cluster.operations.stores import aside, revisions
 from conclave.cluster.operations.stores.rescue import RESCUED
 from conclave.cluster.operations.stores.scratch import discard
+from conclave.cluster.operations.times import record_file
 from conclave.cluster.resources import restored_stores
 from conclave.cluster.settings import config as configuration
 from conclave.cluster.settings.config import ClusterPaths, Identity
@@ -161,7 +161,7 @@ def tell_of_old(error: ClusterError, paths: ClusterPaths, result: Replaced) -> N
 def move_stores(paths: ClusterPaths, intent: Intent) -> None:
     """Move the old stores away, and the new ones into their places."""
     place = _place_of_old(paths, intent.result) if intent.result else None
-    (paths.data / timeline_file.NAME).unlink(missing_ok=True)  # it describes the old history
+    (paths.data / record_file.NAME).unlink(missing_ok=True)  # it describes the old history
     for name in unmoved(paths, intent):
         new, folder = committed(paths) / name, paths.folder(name)
         if place and not aside.cluster_id_of(place):
@@ -183,6 +183,10 @@ def record_ids(paths: ClusterPaths, intent: Intent) -> None:
     """Record the IDs and the revision of the stores that were moved."""
     restored_stores.record(paths, {intent.new.member_id(n): u for n, u in intent.uuids.items()})
     record_revision(paths, intent)
+    if intent.result or intent.state:
+        from conclave.cluster.operations.backups.histories.origin import note_restore  # few need it
+
+        note_restore(paths.data, intent.result["source"] if intent.result else "")
     stored = configuration.load(paths.config)
     if stored is not None and stored[1] == intent.old:
         wanted = replace(stored[0], seed_digest=intent.seed_digest), intent.new

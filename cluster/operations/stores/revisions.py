@@ -23,7 +23,7 @@ from conclave.cluster.host.ownership import make_folder
 from conclave.cluster.host.places import data_root, read_json, write_json
 from conclave.cluster.model.errors import BadRequest
 from conclave.cluster.model.recovery import BUMP, Bump
-from conclave.cluster.operations.keys import timeline_file
+from conclave.cluster.operations.times import record_file
 from conclave.cluster.settings.config import ClusterPaths
 
 REVISION_MAX: Final = 1 << 62
@@ -63,7 +63,7 @@ def highest_seen(paths: ClusterPaths, revisions: Iterable[int]) -> int:
 
 def last_seen(data: Path) -> int:
     """The last revision of the present data that a supervisor has recorded; 0 = none."""
-    return timeline_file.load(data / timeline_file.NAME).position.revision
+    return record_file.load(data / record_file.NAME, entries_max=0).position.revision
 
 
 def record(paths: ClusterPaths, revision: int, *, is_lasting: bool) -> None:

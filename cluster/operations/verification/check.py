@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import time
 from collections.abc import Callable, Iterator
 from contextlib import suppress
@@ -12,8 +13,11 @@ from typing import Final, TypeVar
 
 from conclave import progress
 from conclave.cluster.model.backup import Problem, StartedState, Verification
-from conclave.cluster.model.errors import BadRequest
+from conclave.cluster.model.errors import BadRequest, NotExact
 from conclave.cluster.operations.backups import catalogue
+from conclave.cluster.operations.backups.contents import Contents, contents_of
+from conclave.cluster.operations.backups.histories.choice import Asked, Plan
+from conclave.cluster.operations.backups.histories.reader import Reader, facts_of
 from conclave.cluster.operations.backups.label import BACKUP_NAME, ENVELOPE_SUFFIX, Backup
 from conclave.cluster.operations.backups.record import home_id, write_verification
 from conclave.cluster.operations.backups.shelf import Shelf
@@ -31,10 +35,11 @@ from conclave.cluster.operations.changes.layout import (
 )
 from conclave.cluster.operations.changes.replay import Replay, Until
 from conclave.cluster.operations.destination import encryption
-from conclave.cluster.operations.destination.encryption import Identity
+from conclave.cluster.operations.destination.encryption import Identity, NoKey
 from conclave.cluster.operations.destination.interface import destination_at
+from conclave.cluster.operations.times.lookup import time_text
 from conclave.cluster.operations.verification.orphans import orphan_problems
-from conclave.cluster.operations.verification.trial import Contents, contents_of, failure_of
+from conclave.cluster.operations.verification.trial import failure_of
 from conclave.node.errors import ConfigError
 from conclave.node.storage.restore import summary_if_restorable
 from conclave.node.storage.snapshot_file import SnapshotFile
@@ -69,7 +74,7 @@ def verify(
         )
         if own_backups := [each for each in shelf.backups if each.label.writer == known.writer]:
             result["unsaved"] = known.lack(shelf.reach(own_backups[-1])) or ""
-    result |= {"time": catalogue.time_text(began_s * 1e3), "ms": (time.time() - began_s) * 1e3}
+    result |= {"time": time_text(began_s), "ms": (time.time() - began_s) * 1e3}
     if destination.location == own:
         with suppress(OSError):  # the cluster was wiped, or belongs to another user
             write_verification(data, result)
@@ -160,8 +165,8 @@ class _Check:
                         yield f"{self._folder(name)}/{each} is ignored, because of its name"
 
     def _check_cluster(self, backups: list[Backup]) -> None:
-        """Check the snapshots, and start the state that a restore from the directory gives."""
-        previous = newest = None
+        """Check the snapshots, and start the states that a restore from the directory offers."""
+        previous = None
         for number, backup in enumerate(backups):
             progress.report("verifying the snapshots", number, len(backups))
             if (checked := self._noting(backup.path, self._check_snapshot, backup)) is None:
@@ -169,10 +174,9 @@ class _Check:
             if previous and previous[0].label.recording == backup.label.recording:
                 self._compare(*previous, backup, checked[1])
             previous = backup, checked[0]
-            has_keys = backup.label.keys or self._shelf.reach(backup) > backup.label.revision
-            newest = previous if has_keys or newest is None else newest
-        if newest and (self._identity.path or not backups[-1].file_sha256):
-            self._start(*newest)
+        del previous, checked  # frees their disk space
+        if self._identity.path or not backups[-1].file_sha256:
+            self._start_newest(backups)
 
     def _check_snapshot(self, backup: Backup) -> tuple[SnapshotFile, Contents] | None:
         if backup.file_sha256 and not self._identity.path:
@@ -197,28 +201,26 @@ class _Check:
                 f"{replay.mismatch or 'a member may have had other data than the majority'}"
             )
 
-    def _start(self, backup: Backup, base: SnapshotFile) -> None:
-        replay = self._replay(backup, base, Until())
-        state, revision = replay.write(self._directory), replay.revision
-        if replay.mismatch:
-            self._problems[self._folder(backup.label.recording)] = (
-                f"{backup.path}: {replay.mismatch}"
-            )
+    def _start_newest(self, backups: list[Backup]) -> None:
+        """The damage that refuses the newest state is a problem of its own."""
+        reader = Reader(self._shelf, backups, None, self._identity, self._directory)
+        try:
+            self._start(*reader.read(Asked()))
+        except NotExact as refusal:
+            for each in refusal.data["candidates"]:
+                with suppress(NotExact, NoKey):
+                    self._start(*reader.read(Asked(each["revision"], None, each["history"])))
+        for name, text in reader.holdings.damaged.items():
+            if os.path.basename(name) in self._shelf.destination.sizes(os.path.dirname(name)):
+                self._problems.setdefault(self._shelf.path_of(name), text)
+
+    def _start(self, plan: Plan, state: SnapshotFile, replay: Replay) -> None:
         contents = contents_of(state)
         if failure := failure_of(state, contents, self._data, self._directory):
-            text = f"a cluster with {backup.path} and its changes {failure}"
+            text = f"a cluster with {plan.span.snapshot.path} and its changes {failure}"
             self._problems[self._shelf.destination.location] = text
-            return
-        time = catalogue.time_text(replay.time_ms) if replay.time_ms else backup.label.time
-        self._started.append(
-            {
-                "path": backup.path,
-                "revision": revision,
-                "changes": revision - backup.label.revision,
-                "time": time,
-                "keys": contents.keys,
-            }
-        )
+        else:
+            self._started.append({**facts_of(plan, replay), "keys": contents.keys})
 
     def _replay(self, backup: Backup, base: SnapshotFile, until: Until) -> Replay:
         """It ends in silence before a damaged file, which is a problem of its own."""

@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Final
 
 from conclave import progress
 from conclave.cluster.client.client import ClusterClient
@@ -16,38 +16,18 @@ from conclave.cluster.client.etcd_access import connect_through
 from conclave.cluster.client.launch import launch
 from conclave.cluster.directories.space import check_room
 from conclave.cluster.model.errors import ClusterError, NotRunning, StartFailed
+from conclave.cluster.operations.backups.contents import Contents, digest_of
 from conclave.cluster.operations.keys.request import Request
 from conclave.cluster.operations.keys.sources import History
 from conclave.cluster.settings.config import ANY_PORTS, ClusterConfig, load
 from conclave.cluster.settings.engine_defaults import default_config
-from conclave.node.machine.versions import PLACE_BYTES, decoding
-from conclave.node.proto import kv, kv_pb2
+from conclave.node.proto import kv_pb2
 from conclave.node.storage.snapshot_file import SnapshotFile
 
 START_S: Final = 600.0
 """Without progress."""
 REQUEST_S: Final = 60.0
 REPORT_EVERY: Final = 4096
-
-
-class Contents(NamedTuple):
-    """The keys of one revision. Two of them can be compared only within one process."""
-
-    keys: int
-    digest: int
-
-
-def contents_of(snapshot: SnapshotFile) -> Contents:
-    """The keys at a snapshot's revision. Raises `ConfigError`."""
-    live, decode = dict[int, int](), kv.KeyValue.FromString
-    with snapshot.decoding(), decoding():
-        for place, stored in snapshot.versions():
-            version = decode(stored)
-            if len(place) == PLACE_BYTES and version.key:
-                live[hash(version.key)] = _hash(version)
-            else:
-                live.pop(hash(version.key), None)
-    return Contents(len(live), sum(live.values()))
 
 
 def failure_of(snapshot: SnapshotFile, wanted: Contents, data: Path, directory: Path) -> str:
@@ -105,11 +85,7 @@ def _config(data: Path, seed: Path) -> ClusterConfig:
 def _served(versions: Iterable[kv_pb2.KeyValue], total: int) -> Contents:
     count = digest = 0
     for count, version in enumerate(versions, 1):
-        digest += _hash(version)
+        digest += digest_of(version)
         if not count % REPORT_EVERY:
             progress.report("reading the temporary cluster", count, total)
     return Contents(count, digest)
-
-
-def _hash(version: kv_pb2.KeyValue) -> int:
-    return hash(version.SerializeToString())

@@ -140,7 +140,7 @@ def _saving(
     from conclave.tools.cli.backup.access import accessing_snapshot
 
     if params.from_backups:
-        yield Access(), _flushed_name(session, params.source)
+        yield Access(), _flushed_name(session, params.source, params.at)
         return
     with accessing_snapshot(session, options) as access:
         yield access, ""
@@ -150,14 +150,14 @@ def _origin(node: str, backup: BackupState | None) -> str:
     return backup_text(backup) if backup else f"node {node}"
 
 
-def _flushed_name(session: Session, source: str | None) -> str:
+def _flushed_name(session: Session, source: str | None, at: str | None = None) -> str:
     """The cluster whose backups are read. If it runs, it first saves its latest changes."""
     from conclave.cluster.client.client import ClusterClient
     from conclave.cluster.operations.entry import Operations
 
     is_own = source in (None, LATEST)
     name = chosen_name(session) if is_own else checked_name(session.cluster or DEFAULT)
-    Operations(ClusterClient(name)).flush_changes()
+    Operations(ClusterClient(name)).flush_changes(times=at is not None)
     return name
 
 
@@ -212,7 +212,7 @@ def status_command(session: Session, /, file: str, **options: Any) -> None:
     params = CheckSnapshot(path=absolute(file), **state_params(options))
     stream, is_file = stream_of(file, params), file == "-" or Path(file).is_file()
     with WorkBar("reading the snapshot", shown=session.draws):
-        name = "" if is_file else _flushed_name(session, params.path)
+        name = "" if is_file else _flushed_name(session, params.path, params.at)
         found = check_snapshot(Access(), params, stream, name)
     verdict, what = "intact" if found["checksum"] else "readable", "stdin" if stream else file
     if backup := found["backup"]:

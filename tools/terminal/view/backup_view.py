@@ -4,20 +4,24 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterator
+from datetime import timedelta
 
 from conclave.cluster.model.backup import (
     BackupState,
     ListedSnapshot,
     Period,
     SnapshotList,
+    SnapshotRow,
     Verification,
 )
 from conclave.tools.terminal.view.event_view import parse_time
 from conclave.tools.terminal.view.table import columns, printable
 from conclave.wording import counted, format_bytes
 
-HEADINGS = ("TIME", "CLUSTER", "REVISION", "KEYS", "SIZE", "FILE")
-PERIOD_HEADINGS = ("FROM", "TO", "CLUSTER", "REVISIONS", "CHANGES")
+HEADINGS = ("TIME", "CLUSTER", "HISTORY", "REVISION", "KEYS", "SIZE", "FILE")
+ROUNDED_UP = timedelta(milliseconds=999)
+"""The second that begins a period has to be in it."""
+PERIOD_HEADINGS = ("FROM", "TO", "CLUSTER", "HISTORY", "REVISIONS", "CHANGES")
 
 
 def list_lines(found: SnapshotList) -> list[str]:
@@ -29,6 +33,8 @@ def list_lines(found: SnapshotList) -> list[str]:
     lines = [f"in {directory}", *columns([headings, *map(_cells, rows)])]
     if kept := sum(bool(each["kept"]) for each in rows):
         lines.append(f"{kept} kept beyond --backup-keep, and not deleted by this schedule")
+    parents = {each["history"]: each["parent"] for each in rows if each["parent"]}
+    lines += (printable(f"{it} began with the data of {parent}") for it, parent in parents.items())
     if periods := found["periods"]:
         table = columns([PERIOD_HEADINGS, *map(_period_cells, periods)])
         lines += ["", "any moment of these periods can be restored, with --at or --rev:", *table]
@@ -72,10 +78,11 @@ def _problems(result: Verification) -> Iterator[str]:
     return (f"  problem: {printable(each['text'])}" for each in result["problems"])
 
 
-def _cells(row: ListedSnapshot) -> list[str]:
+def _cells(row: SnapshotRow) -> list[str]:
     return [
         _local(row["time"]),
         printable(row["cluster"]),
+        printable(row["history"]),
         str(row["revision"]),
         str(row["keys"]),
         format_bytes(row["file_bytes"]),
@@ -85,10 +92,11 @@ def _cells(row: ListedSnapshot) -> list[str]:
 
 
 def _period_cells(period: Period) -> list[str]:
+    first, last = _local(period["first_time"], ROUNDED_UP), _local(period["last_time"])
     return [
-        _local(period["first_time"]),
-        _local(period["last_time"]),
+        *([first, last] if first <= last else ["-", "-"]),
         printable(period["cluster"]),
+        printable(period["history"]),
         f"{period['first_revision']} to {period['last_revision']}",
         format_bytes(period["file_bytes"]),
     ]
@@ -98,6 +106,6 @@ def _note(row: ListedSnapshot) -> str:
     return f"kept: {row['kept']}" if row["kept"] else "" if row["quorum"] else "without a quorum"
 
 
-def _local(time: str) -> str:
+def _local(time: str, added: timedelta = timedelta()) -> str:
     moment = parse_time(time)
-    return moment.astimezone().strftime("%Y-%m-%d %H:%M:%S") if moment else "-"
+    return (moment + added).astimezone().strftime("%Y-%m-%d %H:%M:%S") if moment else "-"

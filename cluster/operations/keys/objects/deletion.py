@@ -20,15 +20,18 @@ from conclave import progress
 from conclave.cluster.kubernetes.layout import DEFINITIONS
 from conclave.cluster.kubernetes.stored import is_encrypted, read_stored
 from conclave.cluster.model.backup import LATEST
-from conclave.cluster.model.errors import BadRequest, ClusterError, Conflict
+from conclave.cluster.model.errors import BadRequest, ClusterError, Conflict, NotExact
 from conclave.cluster.operations.backups import catalogue
+from conclave.cluster.operations.backups.histories.choice import current_line
 from conclave.cluster.operations.backups.label import Backup
+from conclave.cluster.operations.backups.record import read_record
 from conclave.cluster.operations.backups.shelf import Shelf
-from conclave.cluster.operations.backups.state import Wanted, fetching, shelf_of
+from conclave.cluster.operations.backups.state import Wanted, fetching, reader_of
 from conclave.cluster.operations.destination.encryption import Identity
 from conclave.cluster.operations.keys.objects.parent import Keys, Parent, parents_of
 from conclave.cluster.operations.keys.request import Request
 from conclave.cluster.operations.keys.sources import History, Snapshot, Version
+from conclave.cluster.operations.times.lookup import Nearby
 from conclave.node.errors import ConfigError
 from conclave.node.machine.interval import prefix_range
 from conclave.node.proto import kv_pb2, rpc
@@ -52,6 +55,8 @@ class Deletion(NamedTuple):
     """The last one at which the parent is known to be intact."""
     notes: list[str]
     warnings: list[str]
+    history: str | None = None
+    """That of the backups which were searched."""
 
 
 class Backups(NamedTuple):
@@ -141,7 +146,8 @@ def _first(deletions: list[Deletion]) -> Deletion:
         notes.append("All kinds return as they were before the first of these deletions.")
     notes.append("For objects that were deleted before that, choose an earlier time with --at.")
     warnings = chain.from_iterable(each.warnings for each in deletions)
-    return Deletion(min(each.revision for each in deletions), notes, [*dict.fromkeys(warnings)])
+    first = min(deletions, key=lambda each: each.revision)
+    return first._replace(notes=notes, warnings=[*dict.fromkeys(warnings)])
 
 
 class _Search:
@@ -153,6 +159,7 @@ class _Search:
         self._request, self._parent, self._key = request, parent, parent.key
         self._earliest = newest[-1] if newest else None
         """The last period that was read."""
+        self._history: str | None = None
         self._pairs = pairwise(self._all(newest, backups))
         self._warnings: list[str] = []
 
@@ -189,9 +196,11 @@ class _Search:
         time = f", at {datetime.fromtimestamp(began_s, UTC):%Y-%m-%dT%H:%M:%SZ}" if began_s else ""
         notes = [f"The deletion of {parent} began after revision {revision}{time}."]
         if after.first > revision + 1:
-            self._warnings.append(
+            raise NotExact.among(
+                f"the last state of {parent} before its deletion is unknown",
                 f"the revisions {revision + 1} to {after.first - 1} are neither in the history nor "
-                "in the backups, so the last changes before the deletion may be missing"
+                "in the backups",
+                [Nearby(revision, "the last known state before it").candidate(self._history)],
             )
         ended_s = began_s or datetime.now(UTC).timestamp()
         if intact and ended_s - (intact.created_s or 0) < SHORT_LIFE_S:
@@ -201,7 +210,7 @@ class _Search:
                         f"{parent} was also deleted before; for the state before that "
                         f"deletion: {self._request.command(revision=earlier[0].last)}"
                     )
-        return Deletion(revision, notes, self._warnings)
+        return Deletion(revision, notes, self._warnings, self._history)
 
     def _all(self, newest: list[Period], backups: Backups | None) -> Iterator[Period]:
         yield from newest
@@ -209,6 +218,7 @@ class _Search:
             return
         shelf, directory, usable = _usable(backups)
         identity, total = Identity(backups.wanted.identity), len(usable)
+        self._history = usable[-1].label.history_id if usable and not backups.present else None
         while usable:
             progress.report("searching the backups", total - len(usable), total)
             backup = usable.pop()
@@ -245,13 +255,10 @@ class _Search:
 
 def _usable(backups: Backups) -> tuple[Shelf, str, list[Backup]]:
     """Their shelf, its directory, and the snapshots to search, the oldest first."""
-    shelf, found = shelf_of(backups.wanted, *backups[1:3], present=backups.present)
-    unusable = (catalogue.DAMAGED, catalogue.OTHER_HOME)
-    paths = {each["path"] for each in found["snapshots"] if each["kept"] not in unusable}
-    usable = [each for each in shelf.backups if each.path in paths]
-    # The revisions of an earlier history mean something else.
-    usable = [each for each in usable if each.label.history == usable[-1].label.history]
-    return shelf, found["directory"], usable
+    reader, asked = reader_of(*backups[:3], Path(gettempdir()), present=backups.present)
+    history = current_line(reader.holdings, asked)[0]
+    intact = [each for each in history.snapshots if not each.is_damaged]
+    return reader.shelf, reader.holdings.location, intact
 
 
 def _definitions_in(request: Request, backups: Backups) -> Iterator[Keys]:
@@ -274,7 +281,8 @@ def _definitions_in(request: Request, backups: Backups) -> Iterator[Keys]:
 
 def own_backups(request: Request, cluster: str, data: Path) -> Backups | None:
     """Those that continue a cluster's history; None = it has no scheduled backups."""
-    if not catalogue.directory_of(cluster, data):
+    location = catalogue.directory_of(cluster, data)
+    if not location or read_record(data).about(location).newest is None:
         return None
     return Backups(Wanted(LATEST, identity=request.identity or None), cluster, data, present=True)
 

@@ -10,10 +10,12 @@ from pathlib import Path
 import pyrage
 import pytest
 
-from conclave.cluster.model.errors import BadRequest, ClusterError, Degraded
+from conclave.cluster.model.errors import BadRequest, ClusterError, Degraded, NotExact
 from conclave.cluster.operations.backups import catalogue
+from conclave.cluster.operations.backups.histories.origin import note_restore
 from conclave.cluster.operations.backups.newest import NO_QUORUM, Newest
 from conclave.cluster.operations.backups.scheduled import Settings, take
+from conclave.cluster.operations.backups.state import Wanted, build
 from conclave.progress import listening
 from tests.support.small_disk import leave_free, run_on_small_disk
 from tests.support.snapshots import snapshot_bytes
@@ -44,7 +46,12 @@ class Schedule:
         return [each["keys"] for each in self.rows()]
 
     def latest(self):
-        return catalogue.choose_latest("c", catalogue.listing("c", data=self.data))
+        return build(Wanted("latest"), "c", self.data, self.data)
+
+    def candidates(self):
+        with pytest.raises(NotExact) as refusal:
+            self.latest()
+        return [each["revision"] for each in refusal.value.data["candidates"]]
 
     def wipe(self):
         shutil.rmtree(self.data)
@@ -142,7 +149,7 @@ def test_copy_of_the_data_directory_deletes_no_backup_of_the_original(schedule, 
         twin.take(keys)
 
     assert schedule.keys() == [1, 4, 5]
-    assert (schedule.latest().snapshot["keys"], twin.latest().snapshot["keys"]) == (1, 5)
+    assert (schedule.candidates(), twin.latest().facts["revision"]) == ([2, 6], 6)
 
 
 @pytest.mark.parametrize("other", [{"value": b"other"}, {"members": [b"9"]}])
@@ -159,57 +166,52 @@ def test_restore_or_recovery_pushes_no_backup_out(schedule, other):
 
 
 def test_latest_after_a_wipe_is_not_the_empty_cluster(schedule):
-    before = schedule.path(3, keep=1)
+    before = str(schedule.path(3, keep=1))
     schedule.wipe()
-    ended = f"the latest backup is {catalogue.EARLIER_CLUSTER}"
-    assert schedule.latest() == (schedule.rows()[0], [ended])
+    assert schedule.latest().facts["path"] == before
 
-    empty = schedule.path(0, keep=1)
+    schedule.take(0, keep=1)
 
-    found = schedule.latest()
-    assert found.snapshot["path"] == str(before)
-    skipped = f"the newer backup {empty} was skipped, because it has no keys"
-    assert found.warnings == [skipped, ended]
+    assert schedule.latest().facts["path"] == before
+    assert "before a restore, a recovery or a wipe" in schedule.latest().warnings[0]
 
 
-def test_latest_warns_if_its_history_has_ended(schedule):
+def test_latest_after_a_wipe_is_refused_once_the_new_cluster_has_writes(schedule):
     schedule.take(3)
-    schedule.take(0)
-
-    assert f"the latest backup is {catalogue.EARLIER_HISTORY}" in schedule.latest().warnings
-
-
-def test_latest_warns_if_a_backup_from_before_a_wipe_has_more_keys(schedule):
-    before = schedule.path(3)
     schedule.wipe()
     schedule.take(1)
 
-    found = schedule.latest()
-
-    assert found.snapshot["keys"] == 1
-    assert found.warnings[0].endswith(f"has more keys: {before}")
+    assert schedule.candidates() == [4, 2]
 
 
-def test_latest_skips_a_truncated_file(schedule):
+def test_restored_cluster_names_its_parent_and_is_the_latest(schedule):
+    source = schedule.path(3)
+    schedule.wipe()
+    note_restore(schedule.data, str(source))
+    schedule.take(1, value=b"other")
+    schedule.take(2, value=b"other")
+
+    first, *later = schedule.rows()
+
+    assert [each["parent"] for each in later] == [first["history"]] * 2
+    assert schedule.latest().facts["revision"] == 3
+
+
+@pytest.mark.parametrize("harm", [flip_a_bit, truncate, lambda path: path.write_bytes(b"")])
+def test_latest_is_refused_if_its_snapshot_is_damaged(schedule, harm):
     schedule.take(1)
-    truncate(schedule.path(2))
+    harm(schedule.path(2))
 
-    found = schedule.latest()
-
-    assert found.snapshot["keys"] == 1
-    assert found.warnings[0].endswith("because it is damaged or changed")
+    assert schedule.candidates() == [2]
 
 
 def test_latest_does_not_guess_that_another_home_has_the_same_cluster(schedule, monkeypatch):
-    theirs = schedule.path(3)
+    schedule.take(3)
     schedule.wipe()
     monkeypatch.setenv("XDG_DATA_HOME", str(schedule.data.with_name("another home")))
     schedule.take(0)
 
-    with pytest.raises(BadRequest, match="another machine or user") as refusal:
-        schedule.latest()
-
-    assert str(theirs.parent) in refusal.value.hint
+    assert schedule.candidates() == [4]
 
 
 def test_cluster_without_a_schedule_has_an_empty_list_and_no_latest(schedule):

@@ -10,7 +10,7 @@ from conclave.cluster.operations.changes.layout import Batch
 from conclave.cluster.operations.changes.replay import (
     ADDED_BYTES_MIN,
     PLACE,
-    UNKNOWN_TTL_S,
+    USERS_UNKNOWN,
     Replay,
     Until,
 )
@@ -85,12 +85,11 @@ def leases_in(snapshot):
 @settings(
     max_examples=150, suppress_health_check=[HealthCheck.function_scoped_fixture], deadline=None
 )
-@given(TRANSACTIONS, st.integers(1, 4), st.booleans(), st.data())
-def test_any_revision_has_the_versions_of_the_history(tmp_path, transactions, size, by_time, data):
+@given(TRANSACTIONS, st.integers(1, 4), st.data())
+def test_any_revision_has_the_versions_of_the_history(tmp_path, transactions, size, data):
     history = History(transactions)
     first, wanted = (data.draw(st.integers(1, history.revision)) for _ in range(2))
-    until = Until(time_ms=1000 * wanted + 500) if by_time and wanted >= first else Until(wanted)
-    replay = Replay(history.snapshot(tmp_path / "db", first), history.batches(size), until)
+    replay = Replay(history.snapshot(tmp_path / "db", first), history.batches(size), Until(wanted))
 
     state = replay.write(tmp_path)
 
@@ -102,16 +101,36 @@ def test_any_revision_has_the_versions_of_the_history(tmp_path, transactions, si
         assert set(leases_in(state)) == {e.lease for e in history.states[wanted].values()} - {0}
 
 
-def test_key_keeps_a_lease_that_has_expired_since(tmp_path):
+def test_lease_has_its_ttl_from_a_later_batch(tmp_path):
     history = History([{b"a": (b"", 7), b"b": (b"", 8)}, {b"a": DELETE, b"b": DELETE}])
-    batch = history.batch(2, 3, granted={7: 5, 9: 30}, revoked=[7, 8])
+    first, second = history.batch(2, 2, granted={9: 30}), history.batch(3, 3, granted={7: 5})
+    batches = [first, second, Batch(time_ms=4000, granted={8: 3600}, revoked=[7, 8])]
+    replay = Replay(history.snapshot(tmp_path / "db", 1), batches, Until(2))
 
-    def leases_at(revision):
-        base = history.snapshot(tmp_path / "db", 1)
-        return leases_in(Replay(base, [batch], Until(revision)).write(tmp_path))
+    assert leases_in(replay.write(tmp_path)) == {7: 5, 8: 3600, 9: 30}
+    assert replay.doubt is None
 
-    assert leases_at(2) == {7: 5, 8: UNKNOWN_TTL_S, 9: 30}
-    assert leases_at(3) == {9: 30}
+
+def test_lease_without_a_ttl_is_a_doubt_with_an_earlier_revision_that_has_none(tmp_path):
+    writes = [{b"x": (b"", 0)}, {b"a": (b"", 7)}, {b"b": (b"", 8)}, {b"a": DELETE}, {b"b": DELETE}]
+    history = History(writes)
+
+    def doubt_at(revision):
+        replay = Replay(history.snapshot(tmp_path / "db", 1), history.batches(2), Until(revision))
+        replay.write(tmp_path)
+        return replay.doubt and replay.doubt.revision
+
+    assert [doubt_at(each) for each in range(2, 7)] == [None, 2, 2, 2, None]
+
+
+@pytest.mark.parametrize(("since_ms", "reason"), [(500, None), (8000, USERS_UNKNOWN)])
+def test_users_that_were_noticed_late_are_a_doubt_for_earlier_times(tmp_path, since_ms, reason):
+    users = {b"auth": [(b"authRevision", (2).to_bytes(8, "big"))]}
+    batches = [puts(1).batch(2, 2), Batch(time_ms=10_000, since_ms=since_ms, users=users)]
+    replay = Replay(puts(1).snapshot(tmp_path / "db", 1), batches, Until(2, time_s=6))
+
+    assert not list(replay.write(tmp_path).database.items(b"auth"))
+    assert (replay.doubt and replay.doubt.reason) == reason
 
 
 def test_users_are_those_of_the_moment_and_never_older_than_the_snapshots(tmp_path):

@@ -1,0 +1,106 @@
+"""A history: the revisions of one cluster, from its creation or a restore to the next. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Container, Iterator, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field
+from datetime import datetime
+from typing import NamedTuple
+
+from conclave.cluster.operations.backups.label import Backup, Label
+from conclave.cluster.operations.changes.layout import ChangeFile, following
+
+
+class Span(NamedTuple):
+    """The revisions that one snapshot gives with its own history and the changes after it."""
+
+    snapshot: Backup
+    files: list[ChangeFile]
+    is_whole: bool
+    """No later file of its recording is left out."""
+
+    @property
+    def first(self) -> int:
+        return max(self.snapshot.label.compacted, 1)
+
+    @property
+    def last(self) -> int:
+        return max([self.snapshot.label.revision, *(each.last for each in self.files[-1:])])
+
+
+@dataclass(slots=True, eq=False)
+class History:
+    """The files that one writer has saved of it."""
+
+    snapshots: list[Backup]
+    """The oldest first. There is at least one, which may be damaged."""
+    recordings: Mapping[str, list[ChangeFile]] = field(default_factory=dict)
+    """The `current` files of each recording that a snapshot names."""
+    cut_off: str | None = None
+    """Why its end cannot be restored, although no file of `recordings` is missing."""
+
+    @property
+    def label(self) -> Label:
+        """That of the newest snapshot."""
+        return self.snapshots[-1].label
+
+    @property
+    def id(self) -> str:
+        return self.label.history_id
+
+    @property
+    def last_revision(self) -> int:
+        """The highest one that any file has, also behind a damaged one."""
+        return max([self.label.revision, *(each.last for each in self._last_files())])
+
+    @property
+    def began_ms(self) -> int:
+        return min(ms_of(each.label.time) for each in self.snapshots)
+
+    @property
+    def ended_ms(self) -> int:
+        """When its last file was written."""
+        return max([ms_of(self.label.time), *(each.time_ms for each in self._last_files())])
+
+    def _last_files(self) -> list[ChangeFile]:
+        return self.recordings.get(self.label.recording, [])[-1:]
+
+    def spans(self, damaged: Container[str]) -> Iterator[Span]:
+        """One for each intact snapshot, the oldest first. `damaged` has names of files."""
+        for snapshot in self.snapshots:
+            label = snapshot.label
+            if snapshot.is_damaged or label.name in damaged:
+                continue
+            files = self.recordings.get(label.recording, [])
+            chain = following((each for each in files if each.name not in damaged), label.revision)
+            is_ahead = not files or files[-1].last < label.revision
+            yield Span(snapshot, chain, is_ahead or chain[-1:] == files[-1:])
+
+    def has_outlasted(self, earlier: History) -> bool:
+        """Whether another history has not gone on since this one began."""
+        label, old = self.label, earlier.label
+        if label.writer == old.writer:
+            return old.history < label.history
+        if label.found is None:  # it is from before 0.12.0
+            return earlier.ended_ms <= self.began_ms
+        revision, time_ms = label.found.get(earlier.id, (0, 0))
+        return earlier.last_revision <= revision and earlier.ended_ms <= time_ms
+
+    def follows(self, earlier: History) -> bool:
+        """Whether it has taken the place of another history, as after a restore."""
+        return self.has_outlasted(earlier) and self._has_begun_with_data(earlier)
+
+    def _has_begun_with_data(self, earlier: History) -> bool:
+        if self.label.found is not None:
+            return self.label.parent is not None
+        first = self.snapshots[0].label  # without a parent, only the jump of a restore shows
+        is_bumped = first.compacted > earlier.last_revision
+        return first.keys > 0 and (is_bumped or first.writer == earlier.label.writer)
+
+
+def ms_of(time: str) -> int:
+    """The time in a label; 0 = it is invalid."""
+    with suppress(ValueError):
+        return round(datetime.fromisoformat(time).timestamp() * 1e3)
+    return 0

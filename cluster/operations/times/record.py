@@ -1,0 +1,68 @@
+"""The revisions that the supervisor has seen, by time. Pure."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from typing import Final
+
+from conclave.cluster.operations.times.clock import Clock
+from conclave.cluster.operations.times.entry import TOLERANCE_S, Entry
+from conclave.cluster.operations.times.witness import Position, Reading
+
+ENTRIES_MAX: Final = 60_000
+"""About twelve hours of continuous writes. Then every other entry of the older half is dropped."""
+SPACING_S: Final = 0.8 * TOLERANCE_S
+"""An entry is needless if its neighbors are closer than this."""
+ROLLBACK_S: Final = 3.0
+"""A leader may be behind for a moment after its election. If it stays so, the data is older."""
+
+
+@dataclass(slots=True)
+class Record:
+    """The entries of one history, in the order of their revisions and times."""
+
+    cluster_id: int = 0
+    clock: Clock = field(default_factory=Clock)
+    position: Position = field(default_factory=Position)
+    entries: list[Entry] = field(default_factory=list)
+    behind_since_s: float | None = None
+    """Since when the leader reports less than `position`."""
+    saved: int = 0
+    """The number of leading entries that the file has in their present form."""
+
+    def clear(self) -> None:
+        """Forget a history that was replaced."""
+        self.position, self.entries, self.behind_since_s, self.saved = Position(), [], None, 0
+
+    def add(self, reading: Reading, now_s: float) -> None:
+        """Take a reading that was made now."""
+        is_behind = any(new < old for new, old in zip(reading.position, self.position, strict=True))
+        if is_behind and (reading.is_final or reading.position.term < self.position.term):
+            self.behind_since_s = (self.behind_since_s or now_s) if reading.is_final else None
+            if now_s < (self.behind_since_s or now_s) + ROLLBACK_S:
+                return
+            self.clear()
+        if self.entries and now_s < self.entries[-1].seen_s:  # the clock was set back at a reboot
+            self.clear()
+        self.position = Position(*map(max, reading.position, self.position))
+        self.behind_since_s = None
+        self._append(Entry(self.position.revision, now_s, reading.confirmed_s, self.clock.skew_s))
+
+    def _append(self, new: Entry) -> None:
+        entries = self.entries
+        last = entries[-1] if entries else None
+        if last and (last.revision, last.skew_s) == (new.revision, new.skew_s):
+            entries[-1] = last._replace(confirmed_s=max(last.confirmed_s, new.confirmed_s))
+        elif len(entries) > 1 and _is_needless(entries[-2], entries[-1], new):
+            entries[-1] = new._replace(confirmed_s=max(entries[-1].confirmed_s, new.confirmed_s))
+        else:
+            entries.append(new)
+        self.saved = min(self.saved, len(entries) - 1)
+        if len(entries) > ENTRIES_MAX:
+            del entries[1 : len(entries) // 2 : 2]
+            self.saved = 0
+
+
+def _is_needless(earlier: Entry, entry: Entry, later: Entry) -> bool:
+    is_close = later.seen_s - earlier.confirmed_s < SPACING_S
+    return is_close and earlier.skew_s == entry.skew_s == later.skew_s
