@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import datetime
@@ -66,14 +66,18 @@ class History:
     def _last_files(self) -> list[ChangeFile]:
         return self.recordings.get(self.label.recording, [])[-1:]
 
-    def spans(self, damaged: Container[str]) -> Iterator[Span]:
+    def spans(self, damaged: Collection[str]) -> Iterator[Span]:
         """One for each intact snapshot, the oldest first. `damaged` has names of files."""
+        intact = {
+            name: [each for each in files if not damaged or each.name not in damaged]
+            for name, files in self.recordings.items()
+        }
         for snapshot in self.snapshots:
             label = snapshot.label
             if snapshot.is_damaged or label.name in damaged:
                 continue
             files = self.recordings.get(label.recording, [])
-            chain = following((each for each in files if each.name not in damaged), label.revision)
+            chain = following(intact.get(label.recording, []), label.revision)
             is_ahead = not files or files[-1].last < label.revision
             yield Span(snapshot, chain, is_ahead or chain[-1:] == files[-1:])
 

@@ -6,7 +6,7 @@ previous file to its own are known, and by which setting of the clock.
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from itertools import pairwise
 from typing import Final, NamedTuple
 
@@ -27,7 +27,7 @@ class Stretch(NamedTuple):
     last_revision: int
 
 
-def periods_of(history: History, damaged: Container[str]) -> Iterator[Period]:
+def periods_of(history: History, damaged: Collection[str]) -> Iterator[Period]:
     """The oldest first. A period begins at the revision at which the previous one of its snapshots
     has ended, because a gap in the times is none in the revisions."""
     spans = list(history.spans(damaged))
