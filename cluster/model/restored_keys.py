@@ -69,6 +69,8 @@ class RestoredKeys(TypedDict):
     source_revision: int
     """The revision of the cluster, or of the snapshot, to which the keys return."""
     snapshot: str | None
+    history: str | None
+    """The ID of the history in the backups that has that revision; null = they were not read."""
     at: RevisionAt | None
     created: int
     changed: int

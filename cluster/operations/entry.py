@@ -112,7 +112,9 @@ class Operations:
     def restore_keys(self, params: RestoreKeys) -> RestoredKeys:
         """Write keys again as they were."""
         status, state = self._client.status(), None
-        if source := params.snapshot:
+        # The supervisor may have read the backups for the plan, with credentials that only it has.
+        is_read_there = params.planned_at and params.history and self._built is None
+        if (source := params.snapshot) and not is_read_there:
             from conclave.cluster.operations.keys import backup_choice
 
             command = "conclave kv restore KEY --from - --dry-run"
@@ -120,7 +122,13 @@ class Operations:
                 built, state = self._state(
                     status, partial(backup_choice.named_build, params, wanted)
                 )
-                params = replace(params, copy=built, at=None, revision=state.facts["revision"])
+                params = replace(
+                    params,
+                    copy=built,
+                    at=None,
+                    revision=state.facts["revision"],
+                    history=state.facts["history"],
+                )
             elif copy := self._copy_for(status, source, command):
                 params = replace(params, copy=copy, snapshot=_printable(source))
         if (tmpdir := os.environ.get("TMPDIR")) and self._can_read(os.path.abspath(tmpdir)):
@@ -252,6 +260,16 @@ class Operations:
             is_mine = os.stat(process).st_uid == os.geteuid()
             return is_mine and os.path.samefile(f"{process}/root{path}", path)
         return False
+
+
+def flush_changes_into(location: str, *, times: bool) -> None:
+    """As `flush_changes`, for each running cluster that has its backups in a location."""
+    from conclave.cluster.directories.known_clusters import known_clusters
+    from conclave.cluster.operations.backups.catalogue import directory_of
+
+    for each in known_clusters():
+        if each.state == "running" and directory_of(each.name, each.directory) == location:
+            Operations(ClusterClient(each.name)).flush_changes(times=times)
 
 
 def _data_of(cluster: StatusDocument | Stopped) -> Path:

@@ -270,7 +270,8 @@ class RestoreKeys(OnKeys, frozen=True):
     dry_run: bool = False
     """Only return what would change."""
     planned_at: Revision | None = None
-    """The `revision` of a dry run. Keys that have changed since stay, and count as `conflicts`."""
+    """The `revision` of a dry run. Keys that have changed since stay, and count as `conflicts`. To
+    apply the same state, give the dry run's `source_revision` as `revision`, and its `history`."""
     list_to: str | None = None
     """The absolute path of a new file for all keys that the plan writes, one JSON line each."""
     copy: str | None = None
@@ -302,10 +303,15 @@ class RestoreKeys(OnKeys, frozen=True):
 
     def for_plan(self, plan: RestoredKeys) -> RestoreKeys:
         """The parameters that apply the plan of a dry run. `at` and `latest` would move on."""
-        fixed = msgspec.structs.replace(self, planned_at=plan["revision"])
-        if plan["snapshot"] and plan["at"]:  # two histories in the backups may share a revision
-            return msgspec.structs.replace(fixed, at=plan["at"]["time"])
-        return msgspec.structs.replace(fixed, at=None, revision=plan["source_revision"])
+        history = plan["history"]  # two histories in the backups may share a revision
+        return msgspec.structs.replace(
+            self,
+            planned_at=plan["revision"],
+            at=None,
+            revision=plan["source_revision"],
+            history=history,
+            snapshot=self.snapshot or (LATEST if history else None),
+        )
 
     def checked_key(self) -> bytes:
         """With `namespace` or `kinds`, the name of an object; b"" = all."""

@@ -62,7 +62,7 @@ from conclave.cluster.model.reconfigured import Reconfigured
 from conclave.cluster.model.recovery import Recovery
 from conclave.cluster.model.repair import AutoRepairDocument, RepairDocument
 from conclave.cluster.model.restored_keys import RestoredKeys
-from conclave.cluster.operations.entry import Operations
+from conclave.cluster.operations.entry import Operations, flush_changes_into
 from conclave.cluster.operations.params import ReadKeys, RestoreKeys, RestoreSnapshot, key_params
 from conclave.cluster.settings.engine_defaults import default_config
 from conclave.cluster.settings.variables import program_variables
@@ -144,6 +144,9 @@ class Cluster(Nodes):
             ephemeral = bool(settings.get("ephemeral"))
             nodes = usual_size(name, settings.get("directory", ""), ephemeral=ephemeral)
         config = replace(usual, nodes=nodes, **settings)
+        if source := config.seed_path:
+            location = source if is_s3(source) else os.path.abspath(source)
+            flush_changes_into(location, times=config.seed_at is not None)
         owner = os.getpid() if config.ephemeral else None
         timeout_s = None if ready_timeout is None else seconds(ready_timeout)
         steps = launch(config, timeout_s=timeout_s, owner=owner, conclave=conclave_command())

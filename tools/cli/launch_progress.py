@@ -206,6 +206,10 @@ def launch_cluster(
         owner: process id; the cluster ends with this process, also if that is killed.
         level: the verbosity from which the phases are printed.
     """
+    if config.seed_path:
+        from conclave.cluster.operations.entry import flush_changes_into
+
+        flush_changes_into(config.seed_path, times=config.seed_at is not None)
     launched = Launch()
     steps = launch(
         config, timeout_s=timeout_s, retain=retain, owner=owner, conclave=conclave_command()

@@ -100,7 +100,7 @@ class KeyRestore:
             is_scheduled = BACKUP_NAME.fullmatch(os.path.basename(state.facts["path"]))
             snapshot = request.snapshot or (LATEST if is_scheduled else state.facts["path"])
             source = {"snapshot": snapshot, "revision": state.facts["revision"]}
-            request = msgspec.structs.replace(request, **source)
+            request = msgspec.structs.replace(request, **source, history=state.facts["history"])
         client.keep_logged_in()  # a token may expire during a long restore
         self._request, self._status, self._at = request, status, at
         self._history = History(client, request)
@@ -472,6 +472,7 @@ class KeyRestore:
             "dry_run": writer is None,
             "source_revision": self._source_revision,
             "snapshot": self._source or None,
+            "history": self._request.history,
             "at": at,
             **{str(outcome): counts[outcome] for outcome in OUTCOMES},
             "unknown": unknown,

@@ -116,7 +116,9 @@ def _apply(session: Session, apply: Callable[[], RestoredKeys], plan: RestoredKe
         code = Exit(getattr(interruption, "code", Exit.INTERRUPTED))
         session.fail(Failure(end.message, code=code, hint=end.hint, data=end.data))
         raise
-    if plan is None:
+    if plan is not None:
+        report["at"] = plan["at"]  # its revision was applied
+    else:
         plan = report  # all of it was applied
         session.warn(plan["warnings"])
         if not report["undo"]:
