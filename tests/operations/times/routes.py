@@ -89,7 +89,7 @@ def refusal(text: str, error: dict, again: Callable[[Request], Reply], request: 
         source = each.get("source") or request.source
         other = Request(source, None, request.identity, each["history"], each["revision"])
         offers.append(Offer(each["revision"], f"{text.split()[:2]} {other}", partial(again, other)))
-    return Reply(text, offers=offers, message=error["message"])
+    return Reply(text, offers=offers, message=f"{error['message']}: {error['data']}")
 
 
 def by_socket(cluster: TimedCluster, method: str, request: Request) -> Reply:
@@ -176,12 +176,14 @@ def run(shell: Shell, method: str, is_json: bool, line: str) -> Reply:
 def offers_in(errors: str, is_json: bool) -> list[tuple[int, str]] | None:
     """The revisions and commands of a refusal; None = it is another error."""
     if not is_json:
-        found = re.findall(r"^\s*(?:hint: )?(conclave .*--rev (\d+).*)", errors, re.MULTILINE)
+        found = re.findall(r"^\s*(?:try: )?(conclave .*--rev (\d+).*)", errors, re.MULTILINE)
         return [(int(revision), line) for line, revision in found] or None
     try:
         error = json.loads(errors[errors.rindex('{"schema"') :])
         candidates = error["data"]["candidates"]
-        is_proper = error["code"] == "not-exact" and all("history" in each for each in candidates)
+        is_proper = error["socket_code"] == "not-exact" and all(
+            "history" in each for each in candidates
+        )
         return [(each["revision"], each["command"]) for each in candidates] if is_proper else None
     except (ValueError, KeyError):
         return None
