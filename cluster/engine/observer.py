@@ -268,9 +268,9 @@ class Observer:
         status = status_of(
             seen, at_ns=now_ns, read_index=self._read_index, sync_p99_ns=self._sync_p99_ns
         )
-        status = replace(status, request_ns=max(0, now_ns - round(seen.asked_s * 1e9)))
+        request_ns = max(0, now_ns - round(seen.asked_s * 1e9))
         page = Page(
-            **msgspec.structs.asdict(status),
+            **msgspec.structs.asdict(status) | {"request_ns": request_ns},
             pid=observed.pid,
             incarnation=observed.incarnation,
             started_at_ns=self._started_at_ns,
