@@ -10,7 +10,7 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from conclave import Cluster
+from conclave import Cluster, NotExact
 from conclave.cluster.host.places import read_json, write_json
 from conclave.cluster.model.errors import PartlyDone
 from conclave.cluster.operations.changes.layout import MARK_MS
@@ -165,7 +165,7 @@ def test_lost_host_comes_back_from_s3_with_its_users(home, other_host, tmp_path)
     assert sum(b"only the key shows" in each for each in opened) == 1
 
 
-def test_damaged_file_is_named_and_the_restore_says_how_far_it_got(home, tmp_path):
+def test_damaged_file_is_named_and_refuses_the_states_behind_it(home, tmp_path):
     home.done(*up(), *SCHEDULE, "backups")
     cluster = Cluster("default")
     flush(home)
@@ -177,8 +177,11 @@ def test_damaged_file_is_named_and_the_restore_says_how_far_it_got(home, tmp_pat
     good = second.read_bytes()
     second.write_bytes(good[:-1] + b"x")
 
-    plan = cluster.restore_snapshot("latest", dry_run=True)
-    assert (plan["revision"], str(second) in plan["warnings"][0]) == (2, True)
+    with pytest.raises(NotExact) as refusal:
+        cluster.restore_snapshot("latest")
+    [candidate] = refusal.value.data["candidates"]
+    assert (candidate["revision"], str(second) in refusal.value.data["cause"]) == (2, True)
+    assert cluster.restore_snapshot("latest", revision=2, dry_run=True)["keys"] == 1
     with pytest.raises(PartlyDone, match=second.name):
         cluster.verify_snapshots()
 
@@ -207,14 +210,15 @@ def test_writes_that_the_backups_lack_are_never_passed_over_in_silence(home, tmp
 
     directory.unlink()
     (tmp_path / "away").rename(directory)
-    assert "may lack" in home.document("snapshot", "restore", "latest", "--dry-run")["warnings"][0]
+    assert "may lack" in home("snapshot", "restore", "latest", "--yes").stderr
     assert home("snapshot", "verify").returncode == 5
     home.done("up")
     flush(home)
     assert "warnings" not in home.document("down")
     shutil.rmtree(directory / "changes")
-    warning = home.document("snapshot", "status", "latest")["warnings"][0]
-    assert warning == "the cluster had reached revision 3, but its backups end at 1"
+    refused = home("snapshot", "status", "latest")
+    assert refused.returncode == 2
+    assert "the cluster had reached revision 3, but its backups end at 1" in refused.stderr
     assert home("rm", "-c", "default", "--yes").returncode == 7
     home.done("rm", "-c", "default", "--yes", "--allow-data-loss")
     assert not (tmp_path / "data/conclave/default").exists()
@@ -265,7 +269,7 @@ def test_compaction_during_a_disconnection_starts_a_new_snapshot(home, tmp_path)
     assert spans == [(first - 1, first), (last - 1, last)]
     assert "compacted" in events(home, "backup.gap", "prod")[0]["reason"]
     refused = home("snapshot", "save", "x.db", "--rev", str(first + 1), "-c", "prod")
-    assert f"the last one before it is {first}" in refused.stderr
+    assert f"--rev {first}  # the last earlier state" in refused.stderr
 
 
 @pytest.mark.long
@@ -370,7 +374,8 @@ def test_two_machines_in_one_directory_are_told_apart(home, other_host, tmp_path
     assert [each["keys"] for each in home.document("snapshot", "verify")["started"]] == [2]
     both = home.document("snapshot", "verify", shared)
     assert (len(both["started"]), "notes" in both["warnings"][0]) == (2, True)
-    assert "another machine" in home.document("snapshot", "status", shared)["warnings"][-1]
+    refused = home("snapshot", "status", shared)
+    assert (refused.returncode, refused.stderr.count("--history")) == (2, 2)
 
 
 @pytest.mark.long

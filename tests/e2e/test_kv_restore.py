@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 
 import pytest
 
-from conclave import progress
+from conclave import NotExact, progress
 from conclave.cluster.model.errors import BadRequest, Conflict, Interrupted
 from conclave.cluster.operations.access import Access
 from conclave.cluster.operations.compaction import compact
@@ -83,7 +83,7 @@ def test_time_is_known_after_a_restart_but_not_after_a_restore(fresh, engine, tm
     assert keys(cluster) == {"app/a", "app/b", "later"}
     assert cluster.events(0, "keys.restored")[-1]["undo"] == restored["undo"]
     restore_snapshot(cluster.client, file)
-    with pytest.raises(Conflict, match="is unknown"):
+    with pytest.raises(NotExact, match="is unknown"):
         restore_keys(cluster.client, "app/", prefix=True, at=before)
 
 
@@ -186,7 +186,7 @@ def test_time_is_unknown_after_a_restore_of_the_stopped_cluster(fresh, tmp_path)
     document(cluster, "snapshot", "restore", file, "--bump-revision", "--yes")
     cluster.up()
 
-    with pytest.raises(Conflict, match="is unknown"):
+    with pytest.raises(NotExact, match="is unknown"):
         cluster.client.call("kv.revision", at=before)
     document(cluster, "down", "--wipe", "--yes")
     assert not cluster.data.exists()

@@ -74,7 +74,7 @@ def test_latest_brings_the_data_back_after_a_wipe(home, monkeypatch):
     restored = cluster.restore_snapshot("latest")
 
     assert (restored["path"], cluster.kv.get("k2")) == (newest["path"], b"v")
-    assert "has no keys" in restored["warnings"][0]
+    assert "before a restore, a recovery or a wipe" in restored["warnings"][0]
     assert len(home.document("snapshot", "ls")["snapshots"]) >= 3
     cluster.reconfigure(backup_to=Path("other"), backup_every_ms=3_600_000)
     assert f"every 1h to {Path.cwd() / 'other'}" in home.done("status")

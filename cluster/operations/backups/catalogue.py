@@ -24,7 +24,6 @@ from conclave.cluster.model.backup import LATEST, ListedSnapshot, SnapshotList, 
 from conclave.cluster.model.errors import BadRequest, ClusterError, NotExact, options_of
 from conclave.cluster.model.recovery import RecoveryPlan
 from conclave.cluster.operations.backups.histories.choice import Asked, Holdings, Plan, choose
-from conclave.cluster.operations.backups.histories.history import ms_of
 from conclave.cluster.operations.backups.histories.periods import periods_of
 from conclave.cluster.operations.backups.histories.survey import histories_in
 from conclave.cluster.operations.backups.label import Backup
@@ -275,10 +274,7 @@ def _named(hint: str, cluster: str, data: Path | None) -> tuple[str, str]:
         return hint, ""
     if (latest := _latest(cluster, data)) is None:
         return hint, ""
-    span = latest.plan.span
-    changed = [each.time_ms for each in span.files if each.last > each.after]
-    time_ms = max([ms_of(span.snapshot.label.time), *changed[-1:]])
-    return _naming(hint, latest), age_text(time_text(time_ms / 1e3))
+    return _naming(hint, latest), age_text(time_text(latest.plan.span.changed_ms / 1e3))
 
 
 def _naming(hint: str, latest: _Latest) -> str:

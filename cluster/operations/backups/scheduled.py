@@ -226,18 +226,19 @@ class _Series:
         return added, True
 
     def _origin_of(self, snapshot: SnapshotFile) -> Origin:
+        is_seeded = 0 < snapshot.position()[1] < snapshot.revision() - 1
+
         def is_related(backup: Backup) -> bool | None:
-            """Two new clusters may begin with the same writes. A restored one has more revisions
-            than its log has entries."""
+            """Two new clusters may begin with the same writes."""
             if (old := self._open(backup)) is None:
                 return None
-            if 0 < snapshot.position()[1] < snapshot.revision() - 1:
+            if is_seeded:
                 return lineage.shares_writes(old, snapshot)
             return backup.label.revision > 1 and not lineage.reason_to_keep(old, snapshot)
 
         settings = self._settings
         named = (each for each in self.found if each.label.cluster == settings.cluster)
-        first = First(self._writer, settings.cluster_id, snapshot.revision())
+        first = First(self._writer, settings.cluster_id, snapshot.revision(), is_seeded)
         return origin_of(first, self.restored, histories_in(self._shelf, named), is_related)
 
     def _could_stand_in(self, previous: Backup, summary: Summary) -> bool:

@@ -206,6 +206,7 @@ class _Rule:
             for line in self._own
             if line not in exact and _has_data(line) and self._may_have(line, time_ms)
             if homes.isdisjoint(each.label.home for each in line)
+            if not any(_was_rehearsal(line, parent, time_ms) for parent in exact)
         ]
         if len(exact) == 1 and not rivals:
             ((line, (recording, found)),) = exact.items()
@@ -295,8 +296,7 @@ class _Rule:
         spans = (span for _, span in self._holdings.spans(line))
         if (best := max(reversed([*spans]), key=lambda each: each.last, default=None)) is None:
             return []
-        time_ms = best.files[-1].time_ms if best.files else ms_of(best.snapshot.label.time)
-        text = f"the last state that can be restored, of {time_text(time_ms / 1e3)}"
+        text = f"the last state that can be restored, of {time_text(best.changed_ms / 1e3)}"
         return [self._candidate(line, best.last, text)]
 
     def _candidate(self, line: Line, revision: int, text: str) -> Candidate:
@@ -336,6 +336,12 @@ def _has_had(line: Line, revision: int) -> bool:
 
 def _has_ended(line: Line, others: Sequence[Line]) -> bool:
     return all(any(e.follows(each) for other in others for e in other) for each in line)
+
+
+def _was_rehearsal(line: Line, parent: Line, time_ms: float) -> bool:
+    """Whether a line began with the data of one that has gone on, and had ended by a time."""
+    ids = {each.id for each in parent}
+    return all(each.label.parent in ids and each.ended_ms < time_ms for each in line)
 
 
 def _is_after(line: Line, earlier: Line) -> bool:

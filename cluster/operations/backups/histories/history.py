@@ -28,6 +28,12 @@ class Span(NamedTuple):
     def last(self) -> int:
         return max([self.snapshot.label.revision, *(each.last for each in self.files[-1:])])
 
+    @property
+    def changed_ms(self) -> int:
+        """When its last revision was saved."""
+        changes = (each for each in reversed(self.files) if each.last > each.after)
+        return next((each.time_ms for each in changes), ms_of(self.snapshot.label.time))
+
 
 @dataclass(slots=True, eq=False)
 class History:

@@ -47,6 +47,8 @@ class First(NamedTuple):
     writer: str
     cluster_id: int
     revision: int
+    is_seeded: bool
+    """It has more revisions than its log has entries, so it has begun with a snapshot."""
 
 
 def note_restore(data: Path, source: str) -> None:
@@ -75,7 +77,7 @@ def origin_of(
         related = is_related(each.snapshots[-1])
         if related or (is_same_cluster and related is None):
             return Origin(each.id, found)
-    return Origin(own[0].id if own and restored else None, found)
+    return Origin(own[0].id if own and (restored or first.is_seeded) else None, found)
 
 
 def forget_restore(data: Path, restored: Restored | None) -> None:

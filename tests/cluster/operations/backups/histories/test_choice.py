@@ -171,6 +171,14 @@ def test_time_is_refused_if_a_cluster_of_another_machine_may_have_it():
     assert result(PRODUCTION, staging, **asked, home="there") == ("bbbbbb-2", 50)
 
 
+def test_rehearsal_that_has_ended_has_no_later_time():
+    production = history("aaaaaa-1", 1, 10, 300)
+    rehearsal = history("bbbbbb-2", 100, 110, home="there", parent="aaaaaa-1")
+    asked = {"moment": Moment(200), "times": [(production, Exact(200, 200, 0))]}
+
+    assert result(production, rehearsal, **asked) == ("aaaaaa-1", 200)
+
+
 def periods(history, damaged=()):
     return [
         (
