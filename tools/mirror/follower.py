@@ -240,6 +240,7 @@ class Mirror:
             range_end=prefix_end(self._names.prefix),
             start_revision=first,
             progress_notify=True,
+            fragment=True,
         )
         position = Position(request, self._checkpoint.seen or Fingerprint(self._checkpoint.source))
         responses = self._source.watch(request, on_check=self._on_source_checked, position=position)
@@ -248,17 +249,29 @@ class Mirror:
 
     def _follow(self) -> None:
         self._source_header()  # renews the token, which a new watch does not
+        events: list[kv_pb2.Event] = []
         for answer, seen in self._watch():
             if answer.canceled:
                 if answer.compact_revision:
                     raise Compacted(self._checkpoint.revision + 1, int(answer.compact_revision))
                 raise WatchEnded(answer.cancel_reason or "the source closed the watch")
             self._failing_since = 0.0
+            # A response may have a thousand revisions, so those that are complete do not wait.
+            if (
+                events
+                and answer.events
+                and answer.events[0].kv.mod_revision > events[-1].kv.mod_revision
+            ):
+                self._apply_events(events, int(answer.header.revision))
+                events = []
             self._checkpoint = replace(self._checkpoint, seen=seen)
             if answer.created:
                 self._report_progress()
                 continue
-            self._apply_events(list(answer.events), int(answer.header.revision))
+            events += answer.events
+            if not answer.fragment:
+                self._apply_events(events, int(answer.header.revision))
+                events = []
 
     def _on_source_checked(self, trouble: str | None) -> None:
         """A watch for which no endpoint has a leader waits as long as a call would."""
