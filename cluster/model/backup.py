@@ -220,7 +220,7 @@ def unsaved_refusal(cluster: str, cause: str, *, is_running: bool) -> Conflict:
     start = "" if is_running else f"conclave up -c {cluster}, then "
     return Conflict(
         f"cluster {cluster!r} was not deleted, because it may have writes that its backups lack",
-        hint=f"to save them: {start}conclave snapshot save {cluster}.db -c {cluster}; to delete "
-        f"the cluster all the same: conclave down --wipe --allow-data-loss -c {cluster}",
+        hint=f"to save them: {start}conclave snapshot save {cluster}.db -c {cluster}; after that, "
+        f"or to give them up: conclave down --wipe --allow-data-loss -c {cluster}",
         data={"cause": cause},
     )

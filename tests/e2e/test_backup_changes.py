@@ -173,7 +173,7 @@ def test_damaged_file_is_named_and_refuses_the_states_behind_it(home, tmp_path):
         cluster.kv.put(f"k{number}", os.urandom(GROWING_BYTES))
         flush(home)
     assert cluster.verify_snapshots()["started"][0]["revision"] == 4
-    _, second, _ = sorted((tmp_path / "backups").glob("changes/*/*.gz"))
+    [second] = (tmp_path / "backups").glob("changes/*/*-2-3-*.gz")
     good = second.read_bytes()
     second.write_bytes(good[:-1] + b"x")
 
@@ -222,6 +222,21 @@ def test_writes_that_the_backups_lack_are_never_passed_over_in_silence(home, tmp
     assert home("rm", "-c", "default", "--yes").returncode == 7
     home.done("rm", "-c", "default", "--yes", "--allow-data-loss")
     assert not (tmp_path / "data/conclave/default").exists()
+
+
+def test_copy_that_lacks_its_last_changes_is_refused(home, other_host, tmp_path):
+    home.done(*up(), *SCHEDULE, "backups")
+    flush(home)
+    Cluster("default").kv.put("order", "paid")
+    home.done("down")
+    directory = str(tmp_path / "backups")
+    last = max(tmp_path.glob("backups/changes/*/*.gz"))
+
+    last.rename(last.with_suffix(".gz.part"))
+    assert "was renamed or unpacked" in other_host("kv", "get", "order", "--from", directory).stderr
+    shutil.rmtree(tmp_path / "backups/changes")
+    assert other_host("kv", "get", "order", "--from", directory).returncode == 2
+    assert other_host("snapshot", "verify", directory).returncode == 5
 
 
 def test_restart_continues_the_recording_and_verifies_after_a_day(home, tmp_path):

@@ -125,7 +125,8 @@ def of_one_cluster(shelf: Shelf, cluster: str, *, is_named: bool) -> list[Backup
     if not is_named:
         raise BadRequest(
             f"cluster {cluster!r} has no intact backup in {location}",
-            hint=f"check that its disk is mounted, or see conclave snapshot ls -c {cluster}",
+            hint=f"conclave status -c {cluster}  # the first backup may be under way, or the disk "
+            "is not mounted",
         )
     if not names:
         raise BadRequest(f"there are no scheduled backups in {location}", hint=NAMED_HINT)

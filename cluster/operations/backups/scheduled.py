@@ -134,6 +134,11 @@ def take(choose: Choose, settings: Settings) -> Outcome:
     }
 
 
+def _is_seeded(snapshot: SnapshotFile) -> bool:
+    """As `First.is_seeded`."""
+    return 0 < snapshot.position()[1] < snapshot.revision() - 1
+
+
 class _Series:
     """The backups of one cluster in one destination. The methods may raise `OSError`."""
 
@@ -189,6 +194,8 @@ class _Series:
             reason = lineage.reason_to_keep(old, snapshot, watched=watched)
             if not (reason or watched):
                 reason = reason_to_keep_changes(self._shelf, settings.data, previous, old, snapshot)
+            if not reason and self._is_replaced(label, snapshot):
+                reason = lineage.OTHER_LOG
             if reason:
                 self.warnings.append(f"the earlier backups stay, because the last one {reason}")
             elif self._could_stand_in(previous, summary) and lineage.has_all(old, snapshot):
@@ -225,8 +232,12 @@ class _Series:
         self.found.append(added)
         return added, True
 
+    def _is_replaced(self, previous: Label, snapshot: SnapshotFile) -> bool:
+        """A restore begins a history even if it has given up nothing, as in an empty cluster."""
+        return self.restored is not None or (previous.revision == 1 and _is_seeded(snapshot))
+
     def _origin_of(self, snapshot: SnapshotFile) -> Origin:
-        is_seeded = 0 < snapshot.position()[1] < snapshot.revision() - 1
+        is_seeded = _is_seeded(snapshot)
 
         def is_related(backup: Backup) -> bool | None:
             """Two new clusters may begin with the same writes."""

@@ -17,6 +17,8 @@ from conclave.cluster.operations.backups.compression import sha256_of
 from conclave.cluster.operations.backups.label import SUFFIXES, Backup, read_backup
 from conclave.cluster.operations.changes.layout import (
     FOLDER,
+    NAME,
+    STEM,
     Batch,
     ChangeFile,
     batches_in,
@@ -45,6 +47,7 @@ class Shelf:
         self.destination = destination
         self._damaged = damaged
         self._changes: dict[str, list[ChangeFile]] = {}
+        self._renamed: dict[str, list[str]] = {}
         try:
             self.sizes, self.exists = destination.sizes(), True
         except FileNotFoundError:
@@ -76,11 +79,18 @@ class Shelf:
     def changes(self, recording: str, *, again: bool = False) -> list[ChangeFile]:
         """All files of a recording, in order. They are listed once, unless `again`."""
         if recording and (again or recording not in self._changes):
-            self._changes[recording] = []
+            self._changes[recording], self._renamed[recording] = [], []
             with suppress(FileNotFoundError):
                 sizes = self.destination.sizes(f"{FOLDER}/{recording}")
                 self._changes[recording] = files_named(recording, sizes)
+                others = (name for name in sorted(sizes) if not NAME.fullmatch(name))
+                self._renamed[recording] = [name for name in others if STEM.match(name)]
         return self._changes.get(recording, [])
+
+    def renamed(self, recording: str) -> list[str]:
+        """The names in its folder that only begin like those of changes, as in a partial copy."""
+        self.changes(recording)
+        return self._renamed[recording]
 
     def after(self, backup: Backup, *, intact: bool = False) -> list[ChangeFile]:
         """The files that continue a snapshot. With `intact`, they end before a damaged one."""

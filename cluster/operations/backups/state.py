@@ -27,10 +27,12 @@ from conclave.cluster.operations.backups import catalogue, lineage
 from conclave.cluster.operations.backups.histories.choice import Asked, Holdings, Plan
 from conclave.cluster.operations.backups.histories.history import ms_of
 from conclave.cluster.operations.backups.histories.reader import NEAREST_WHOLE, Reader, facts_of
+from conclave.cluster.operations.backups.histories.succession import has_outlasted
 from conclave.cluster.operations.backups.label import SUFFIXES
 from conclave.cluster.operations.backups.read import check_checksum, opened, reading
 from conclave.cluster.operations.backups.shelf import unpacked
 from conclave.cluster.operations.backups.shortfall import known_shortfall
+from conclave.cluster.operations.changes.layout import FOLDER
 from conclave.cluster.operations.changes.replay import REPLAYING, Doubt, Replay, Until
 from conclave.cluster.operations.destination.encryption import Identity
 from conclave.cluster.operations.destination.interface import destination_at
@@ -74,7 +76,7 @@ class Wanted(NamedTuple):
             return True
         with suppress(OSError):
             if os.path.isdir(self.source):
-                return any(name.endswith(SUFFIXES) for name in os.listdir(self.source))
+                return any(e == FOLDER or e.endswith(SUFFIXES) for e in os.listdir(self.source))
             if os.path.isfile(self.source):
                 with open(self.source, "rb") as file:
                     return file.read(len(AGE)) == AGE
@@ -160,7 +162,7 @@ def _warnings(holdings: Holdings, plan: Plan, asked: Asked) -> Iterator[str]:
         for line in holdings.lines
         if history not in line
         for e in line
-        if e.has_outlasted(history)
+        if has_outlasted(e, history)
     ]
     if any(each.label.home == label.home for each in later) and asked.history is None:
         yield "this state is from before a restore, a recovery or a wipe"

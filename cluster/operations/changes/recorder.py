@@ -127,7 +127,7 @@ class Recorder:
         self._has_changes = False
         """Whether the writer has more than times to save."""
         self._lacks_times = False
-        """Whether the last batch has events that no poll had confirmed."""
+        """Whether the next poll writes a batch in any case."""
         self._times_asked_s = self._sealed_poll_s = self._timed_s = 0.0
         self._complete_s = 0.0
         """The batches that the writer has got have all changes up to this time."""
@@ -242,6 +242,8 @@ class Recorder:
         self._end, self._extras_s = start, start.time_s
         self._timing.begin(start.revision, start.time_s)
         self._writer = Writer(job.destination, job.data, start, pause_s, job.has_snapshot)
+        if not start.number:  # the first file shows a reader that none is missing
+            self._lacks_times = self._has_changes = True
         return self._writer
 
     def _take(self, feed: Feed, wait_s: float) -> int:
@@ -307,7 +309,7 @@ class Recorder:
         """None = there is no news."""
         if (writer := self._writer) is None:
             return None
-        if writer.oldest is None:
+        if writer.oldest is None and writer.saved.number:
             self._has_changes, self._timed_s = False, self._sealed_poll_s
         oldest = writer.oldest if self._has_changes else None
         error = (writer.error if self._has_changes else None) or self._extras.error

@@ -17,7 +17,9 @@ from conclave.cluster.model.errors import BadRequest, NotExact
 from conclave.cluster.operations.backups import catalogue
 from conclave.cluster.operations.backups.contents import Contents, contents_of
 from conclave.cluster.operations.backups.histories.choice import Asked, Plan
+from conclave.cluster.operations.backups.histories.history import History
 from conclave.cluster.operations.backups.histories.reader import Reader, facts_of
+from conclave.cluster.operations.backups.histories.survey import histories_in, missing_end
 from conclave.cluster.operations.backups.label import BACKUP_NAME, ENVELOPE_SUFFIX, Backup
 from conclave.cluster.operations.backups.record import home_id, write_verification
 from conclave.cluster.operations.backups.shelf import Shelf
@@ -175,8 +177,13 @@ class _Check:
                 self._compare(*previous, backup, checked[1])
             previous = backup, checked[0]
         del previous, checked  # frees their disk space
+        self._check_end(histories_in(self._shelf, backups)[-1])
         if self._identity.path or not backups[-1].file_sha256:
             self._start_newest(backups)
+
+    def _check_end(self, history: History) -> None:
+        if text := missing_end(self._shelf, history):
+            self._problems[self._folder(history.label.recording)] = text
 
     def _check_snapshot(self, backup: Backup) -> tuple[SnapshotFile, Contents] | None:
         if backup.file_sha256 and not self._identity.path:

@@ -124,11 +124,13 @@ def fail_member(scene: Scene) -> None:
     """No document says which member the recorder watches, so one choice is each in turn."""
     dice, leader = scene.dice, leader_of(scene)
     is_paused = dice.chance(60)
+    scene.asker.has_failed_member = True
     with scene.writing():
         for place in dice.pick([leader], [leader % 3 + 1], [1, 2, 3]):
             with failed(scene, [place], is_paused):
                 scene.linger()
                 scene.asker.ask_present(LIVE, OWN)
+    scene.asker.has_failed_member = False
 
 
 def lose_quorum(scene: Scene) -> None:
@@ -284,6 +286,8 @@ def run_rival(scene: Scene, is_copy: bool) -> None:
             scene.linger()
         rival.shell.require("conclave down -q")
     scene.truth.contested |= {DIRECTORY}
+    if not is_copy:  # a cluster that is shut down still has a state, and may be the one meant
+        scene.note_gap(RIVALS, time.time(), inf, {DIRECTORY})
 
 
 def rehearse(scene: Scene) -> None:

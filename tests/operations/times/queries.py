@@ -44,6 +44,7 @@ class Asker:
         self.tally: Counter = Counter()
         self.saved_s = 0.0
         """When the last write began that is known to be saved."""
+        self.has_failed_member = False
         self.is_verified = False
         """Whether `snapshot verify` has run since a file was damaged."""
         self._replies: list[tuple[Query, Reply]] = []
@@ -108,7 +109,7 @@ class Asker:
         dice = self._dice
         cluster = self._reader if is_remote and source == DIRECTORY else self._cluster
         methods = ["kv.get"] * 3
-        if cluster is self._cluster:
+        if cluster is self._cluster and not self.has_failed_member:  # it needs a leader at once
             methods += ["kv.restore"]
         if source != LIVE:
             methods += ["snapshot.save", "snapshot.save", "snapshot.status"]

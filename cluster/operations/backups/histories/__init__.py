@@ -3,10 +3,11 @@
     shelf ─► survey ─► holdings ─► choice ─► a plan ─► reader ─► a snapshot
                                       └────► the reason, and the candidates
 
-history   the backups of one cluster from its start or restore to its end
-origin    how a new history relates to those that the destination has
-survey    the histories by the names of their files, and the times near a moment
-choice    the rule. Pure
-reader    reads the files of a plan, and chooses again if one is damaged
-periods   what `snapshot ls` promises
+history     the backups of one cluster from its start or restore to its end
+succession  which history has taken the place of which
+origin      how a new history relates to those that the destination has
+survey      the histories by the names of their files, and the times near a moment
+choice      the rule. Pure
+reader      reads the files of a plan, and chooses again if one is damaged
+periods     what `snapshot ls` promises
 """

@@ -1,10 +1,11 @@
 """The rule: one state that is known to be the one asked for, or `NotExact` with candidates. Pure.
 
-asked for    refused if
-the newest   several histories have not followed each other, the end of the history is damaged
-             or missing, or the cluster is known to have gone further
-a revision   no intact files lead to it, or several histories have it
-a time       no revision is exact for it, or another machine's history may have it too
+The request is refused in these cases:
+
+    the newest   several histories have not followed each other, the end of the history is damaged
+                 or missing, or the cluster is known to have gone further
+    a revision   no intact files lead to it, or several histories have it
+    a time       no revision is exact for it, or another machine's history may have it too
 """
 
 from __future__ import annotations
@@ -17,11 +18,15 @@ from typing import NamedTuple
 from conclave.cluster.model.backup import Candidate
 from conclave.cluster.model.errors import BadRequest, NotExact
 from conclave.cluster.operations.backups.histories.history import History, Span, ms_of
+from conclave.cluster.operations.backups.histories.succession import (
+    Line,
+    ancestors_of,
+    has_ended,
+    is_new_after,
+    was_rehearsal,
+)
 from conclave.cluster.operations.backups.shortfall import Shortfall
 from conclave.cluster.operations.times.lookup import Exact, Moment, Nearby, Unknown, time_text
-
-Line = tuple[History, ...]
-"""The histories that several supervisors have recorded of one cluster, the furthest first."""
 
 
 class Asked(NamedTuple):
@@ -111,15 +116,18 @@ class _Rule:
     def _is_own(self, line: Line) -> bool:
         return any(self._asked.home in (None, each.label.home) for each in line)
 
+    def _has_ended(self, line: Line, others: Sequence[Line]) -> bool:
+        return has_ended(line, others, self._holdings.lines)
+
     # The newest state.
 
     def current(self) -> Line:
         used = [line for line in self._lines if _has_data(line)] or self._own[-1:]
         own = [line for line in used if line in self._own]
-        tips = [line for line in own if not _has_ended(line, self._successors(line, own))]
+        tips = [line for line in own if not self._has_ended(line, self._successors(line, own))]
         # A cluster of another machine may be the lost one that this machine should replace.
-        others = (line for line in used if line not in own and not _has_ended(line, used))
-        lost = [line for line in others if all(_is_after(tip, line) for tip in tips)]
+        others = (line for line in used if line not in own and not self._has_ended(line, used))
+        lost = [line for line in others if all(is_new_after(tip, line) for tip in tips)]
         if len(tips) == 1 and not lost:
             return tips[0]
         why = "they have several histories, which have not simply followed each other"
@@ -166,6 +174,7 @@ class _Rule:
         what = f"revision {revision}"
         lines = self._own or self._lines
         having = [line for line in lines if _has_had(line, revision)]
+        having = having or [e for e in ancestors_of(lines, self._lines) if _has_had(e, revision)]
         having = [line for line in having if _has_data(line)] or having[-1:]
         plans = [plan for line in having if (plan := self._plan(line, revision))]
         if len(having) == len(plans) == 1 and self._own:
@@ -198,6 +207,8 @@ class _Rule:
 
     def at_moment(self, moment: Moment) -> Plan:
         what, time_ms = f"the state of {moment}", moment.wall_s * 1e3
+        if all(each.began_ms > time_ms for line in self._own for each in line):
+            self._own += ancestors_of(self._own, self._lines)  # such as those of a lost machine
         exact = {line: pair for line in self._own if (pair := self._exact_in(line))}
         exact = {line: exact[line] for line in exact if _has_data(line)} or exact
         homes = {each.label.home for line in exact for each in line}
@@ -206,7 +217,7 @@ class _Rule:
             for line in self._own
             if line not in exact and _has_data(line) and self._may_have(line, time_ms)
             if homes.isdisjoint(each.label.home for each in line)
-            if not any(_was_rehearsal(line, parent, time_ms) for parent in exact)
+            if not any(was_rehearsal(line, parent, time_ms) for parent in exact)
         ]
         if len(exact) == 1 and not rivals:
             ((line, (recording, found)),) = exact.items()
@@ -243,20 +254,18 @@ class _Rule:
         begun = [e for e in self._lines if e != line and e[0].began_ms <= time_ms]
         later = (each[0] for each in begun if each[0].began_ms > line[0].began_ms)
         is_replaced = any(each.label.home == line[0].label.home for each in later)
-        return not is_replaced and not _has_ended(line, begun)
+        return not is_replaced and not self._has_ended(line, begun)
 
     def _near(self, time_ms: float, rivals: list[Line]) -> list[Line]:
         """The lines before and after a time that has no state."""
         lines = self._own or self._lines
         lines = [line for line in lines if _has_data(line)] or lines
-        within = [e for e in lines if any(_is_within(found) for _, found in self._lookups(e))]
+        within = [e for e in self._lines if any(_is_within(found) for _, found in self._lookups(e))]
         before = [line for line in lines if line[0].began_ms <= time_ms]
         after = [line for line in lines if line not in before]
-        return (
-            [*dict.fromkeys([*within, *rivals])]
-            if within
-            else [*(rivals or before[-1:]), *after[:1]]
-        )
+        if any(line in lines for line in within):
+            return [*dict.fromkeys([*within, *rivals])]
+        return [*within, *(rivals or before[-1:]), *after[:1]]
 
     def _why_unknown(self, line: Line | None) -> str:
         if not self._own:
@@ -332,21 +341,6 @@ def _has_had(line: Line, revision: int) -> bool:
     """Whether a revision is, or would be, in its files."""
     firsts = (max(each.label.compacted, 1) for history in line for each in history.snapshots)
     return min(firsts) <= revision <= line[0].last_revision
-
-
-def _has_ended(line: Line, others: Sequence[Line]) -> bool:
-    return all(any(e.follows(each) for other in others for e in other) for each in line)
-
-
-def _was_rehearsal(line: Line, parent: Line, time_ms: float) -> bool:
-    """Whether a line began with the data of one that has gone on, and had ended by a time."""
-    ids = {each.id for each in parent}
-    return all(each.label.parent in ids and each.ended_ms < time_ms for each in line)
-
-
-def _is_after(line: Line, earlier: Line) -> bool:
-    recent = (each for each in line if each.label.found is not None)
-    return any(all(map(each.has_outlasted, earlier)) for each in recent)
 
 
 def _has_last_recording(history: History, span: Span) -> bool:

@@ -87,27 +87,6 @@ class History:
             is_ahead = not files or files[-1].last < label.revision
             yield Span(snapshot, chain, is_ahead or chain[-1:] == files[-1:])
 
-    def has_outlasted(self, earlier: History) -> bool:
-        """Whether another history has not gone on since this one began."""
-        label, old = self.label, earlier.label
-        if label.writer == old.writer:
-            return old.history < label.history
-        if label.found is None:  # it is from before 0.12.0
-            return earlier.ended_ms <= self.began_ms
-        revision, time_ms = label.found.get(earlier.id, (0, 0))
-        return earlier.last_revision <= revision and earlier.ended_ms <= time_ms
-
-    def follows(self, earlier: History) -> bool:
-        """Whether it has taken the place of another history, as after a restore."""
-        return self.has_outlasted(earlier) and self._has_begun_with_data(earlier)
-
-    def _has_begun_with_data(self, earlier: History) -> bool:
-        if self.label.found is not None:
-            return self.label.parent is not None
-        first = self.snapshots[0].label  # without a parent, only the jump of a restore shows
-        is_bumped = first.compacted > earlier.last_revision
-        return first.keys > 0 and (is_bumped or first.writer == earlier.label.writer)
-
 
 def ms_of(time: str) -> int:
     """The time in a label; 0 = it is invalid."""

@@ -6,9 +6,9 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import pairwise
 from typing import Final
 
-from conclave.cluster.operations.backups.histories.choice import Line
 from conclave.cluster.operations.backups.histories.history import History, ms_of
 from conclave.cluster.operations.backups.histories.periods import last_skew_ms
+from conclave.cluster.operations.backups.histories.succession import Line
 from conclave.cluster.operations.backups.label import BACKUP_NAME, Backup
 from conclave.cluster.operations.backups.shelf import Shelf
 from conclave.cluster.operations.changes.layout import (
@@ -40,8 +40,29 @@ def histories_in(shelf: Shelf, backups: Iterable[Backup]) -> list[History]:
         found.append(History(snapshots, {name: current(shelf.changes(name)) for name in names}))
     folders = shelf.recordings() if found else []
     for last in {each.label.writer: each for each in found}.values():
-        last.cut_off = _unreadable_snapshot(shelf, last) or _later_changes(shelf, last, folders)
+        without_snapshot = _unreadable_snapshot(shelf, last) or _later_changes(shelf, last, folders)
+        last.cut_off = without_snapshot or missing_end(shelf, last)
     return found
+
+
+def missing_end(shelf: Shelf, history: History) -> str | None:
+    """What shows that a copy lacks the last changes of a history; None = nothing does."""
+    label = history.label
+    if not label.recording:
+        return None
+    folder, files = (
+        shelf.path_of(f"{FOLDER}/{label.recording}"),
+        history.recordings[label.recording],
+    )
+    for name in shelf.renamed(label.recording):
+        if not files or int(name.partition("-")[0]) > files[-1].number:
+            return f"{folder}/{name} has later changes, but it was renamed or unpacked"
+    # Since 0.12.0, whose labels have that ID, each recording begins with a file.
+    return (
+        f"the changes in {folder} are missing"
+        if not files and label.cluster_id is not None
+        else None
+    )
 
 
 def _unreadable_snapshot(shelf: Shelf, history: History) -> str | None:

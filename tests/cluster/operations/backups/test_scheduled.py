@@ -187,11 +187,12 @@ def test_latest_after_a_wipe_is_refused_once_the_new_cluster_has_writes(schedule
 def test_restored_cluster_names_its_parent_and_is_the_latest(schedule):
     source = schedule.path(3)
     schedule.wipe()
+    schedule.take(0)
     note_restore(schedule.data, str(source))
     schedule.take(1, value=b"other")
     schedule.take(2, value=b"other")
 
-    first, *later = schedule.rows()
+    first, _, *later = schedule.rows()
 
     assert [each["parent"] for each in later] == [first["history"]] * 2
     assert schedule.latest().facts["revision"] == 3

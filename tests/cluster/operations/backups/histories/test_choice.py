@@ -138,6 +138,29 @@ def test_restore_settles_the_choice_between_histories():
     assert result(PRODUCTION, new, restored) == ("bbbbbb-3", 100)
 
 
+def test_restore_of_one_cluster_does_not_end_another_of_that_name():
+    staging = history("bbbbbb-2", 1, 3, home="there")
+    restored = history("bbbbbb-3", 100, home="there", parent="bbbbbb-2", after=[PRODUCTION])
+
+    assert result(PRODUCTION, staging, restored) == [("aaaaaa-1", 30), ("bbbbbb-3", 100)]
+    assert result(PRODUCTION, staging, restored, home="there") == ("bbbbbb-3", 100)
+
+
+def test_latest_reaches_into_the_history_of_the_lost_machine():
+    restored = history("bbbbbb-2", 100, home="there", parent="aaaaaa-1", after=[PRODUCTION])
+    at = {"moment": Moment(25), "times": [(PRODUCTION, Exact(25, 25, 0))]}
+
+    assert result(PRODUCTION, restored, home="there", **at) == ("aaaaaa-1", 25)
+    assert result(PRODUCTION, restored, home="there", revision=25) == ("aaaaaa-1", 25)
+
+
+def test_latest_offers_the_time_that_an_unrelated_machine_has():
+    new = history("bbbbbb-2", 100, home="there")
+    at = {"moment": Moment(25), "times": [(PRODUCTION, Exact(25, 25, 0))]}
+
+    assert result(PRODUCTION, new, home="there", **at) == [("aaaaaa-1", 25), ("bbbbbb-2", 100)]
+
+
 def test_latest_does_not_take_the_cluster_of_another_machine():
     assert result(PRODUCTION, home="there") == [("aaaaaa-1", 30)]
     assert result(PRODUCTION, home="there", revision=5) == [("aaaaaa-1", 5)]
