@@ -43,8 +43,7 @@ IDENTIFYING_FILES = ("cluster.json", "supervisor.log", WIPED, "supervisor.lock")
 """In the order of their deletion."""
 DOCUMENTS = (
     *("cluster", "ports", "peers", "started", "dashboard", "ephemeral", "services", "backups"),
-    "ended",
-    *("recording", "unsaved", "verified", "repairs", "history", "last-seen", "origin"),
+    *("recording", "unsaved", "verified", "repairs", "history", "last-seen", "origin", "ended"),
 )
 CLUSTER_FILES = frozenset(
     {
@@ -59,6 +58,7 @@ CLUSTER_FILES = frozenset(
         "incidents.jsonl",
         "incidents.1.jsonl",
         "revisions.bin",
+        "recording.end",
     }
 )
 

@@ -10,7 +10,7 @@ from datetime import UTC, datetime
 import pytest
 
 from conclave import NotExact, progress
-from conclave.cluster.model.errors import BadRequest, Conflict, Interrupted
+from conclave.cluster.model.errors import BadRequest, Interrupted
 from conclave.cluster.operations.access import Access
 from conclave.cluster.operations.compaction import compact
 from conclave.cluster.operations.params import Compact
@@ -42,7 +42,7 @@ def recorded_time(client, revision):
     def seen():
         try:
             return client.call("kv.revision", at="0s")["revision"] == revision
-        except Conflict:
+        except NotExact:
             return False
 
     until(seen, f"revision {revision} in the record")

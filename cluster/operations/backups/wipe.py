@@ -8,8 +8,6 @@ from pathlib import Path
 
 from conclave.cluster.model.backup import unsaved_refusal
 from conclave.cluster.model.errors import ClusterError
-from conclave.cluster.operations import jobs
-from conclave.cluster.operations.access import Access
 from conclave.cluster.operations.backups.record import damaged_paths
 from conclave.cluster.operations.backups.shelf import Shelf
 from conclave.cluster.operations.backups.shortfall import (
@@ -20,6 +18,8 @@ from conclave.cluster.operations.backups.shortfall import (
 )
 from conclave.cluster.operations.destination.interface import destination_at
 from conclave.cluster.operations.stores.revisions import last_seen
+from conclave.cluster.operations.stores.site import Site
+from conclave.cluster.operations.stores.survey import survey
 
 
 def check_running(cluster: str, data: Path, location: str) -> None:
@@ -42,10 +42,11 @@ def check_stopped(cluster: str, data: Path, location: str, stored: int | None) -
 
 def stored_revision(data: Path) -> int | None:
     """The highest revision in the stores of a stopped cluster; None = none can be read. No record
-    has the last writes before a supervisor was killed."""
+    has the last writes before a supervisor was killed. Those of a real etcd may be only in its log,
+    where each request counts as one."""
     with suppress(ClusterError, OSError):
-        nodes = jobs.plan_recovery(Access(stopped=data))["plan"]["nodes"]
-        revisions = (each["revision"] for each in nodes if each["store"] != "foreign")
+        stores = survey(Site(data, None)).stores.values()
+        revisions = (e.revision or e.revision_max for e in stores if e.condition != "foreign")
         return max(filter(None, revisions), default=None)
     return None
 

@@ -6,7 +6,7 @@ from __future__ import annotations
 import os
 import tempfile
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from shlex import quote
 
@@ -100,7 +100,7 @@ def state_for(
             return build(wanted, cluster, data, directory)._replace(at=at)
         if has_backups:
             with _from_latest():
-                return build(by_revision, cluster, data, directory, present=True)._replace(at=at)
+                return _from_backups(by_revision, at, cluster, data, directory)
     except NoKey as error:
         error.message = f"{Compacted(revision).message}, and the backup {error.message}"
         raise
@@ -112,6 +112,19 @@ def state_for(
     if named := _naming_snapshot(saved, Compacted(revision)):
         raise named
     return None
+
+
+def _from_backups(
+    by_revision: Wanted, at: RevisionAt | None, cluster: str, data: Path, directory: Path
+) -> State:
+    """The recorded changes have finer times than the supervisor's record, unless they have none."""
+    with suppress(NotExact):
+        if at is not None:
+            by_time = by_revision._replace(at=at["time"], revision=None)
+            state = build(by_time, cluster, data, directory, present=True)
+            if state.facts["revision"] >= at["revision"]:
+                return state
+    return build(by_revision, cluster, data, directory, present=True)._replace(at=at)
 
 
 @contextmanager

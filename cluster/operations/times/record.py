@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
+from itertools import pairwise
 from typing import Final
 
 from conclave.cluster.operations.times.clock import Clock
@@ -10,7 +11,9 @@ from conclave.cluster.operations.times.entry import TOLERANCE_S, Entry
 from conclave.cluster.operations.times.witness import Position, Reading
 
 ENTRIES_MAX: Final = 60_000
-"""About twelve hours of continuous writes. Then every other entry of the older half is dropped."""
+"""The record is then thinned out. Without a loss, it has about ten hours of continuous writes."""
+RECENT: Final = 6_000
+"""So many entries are never thinned out, so that a recent time keeps its revision."""
 SPACING_S: Final = 0.8 * TOLERANCE_S
 """An entry is needless if its neighbors are closer than this."""
 ROLLBACK_S: Final = 3.0
@@ -53,14 +56,23 @@ class Record:
         last = entries[-1] if entries else None
         if last and (last.revision, last.skew_s) == (new.revision, new.skew_s):
             entries[-1] = last._replace(confirmed_s=max(last.confirmed_s, new.confirmed_s))
-        elif len(entries) > 1 and _is_needless(entries[-2], entries[-1], new):
-            entries[-1] = new._replace(confirmed_s=max(entries[-1].confirmed_s, new.confirmed_s))
         else:
             entries.append(new)
         self.saved = min(self.saved, len(entries) - 1)
         if len(entries) > ENTRIES_MAX:
-            del entries[1 : len(entries) // 2 : 2]
-            self.saved = 0
+            self.entries, self.saved = _thinned(entries), 0
+
+
+def _thinned(entries: list[Entry]) -> list[Entry]:
+    """Drop the needless entries. If too few are, drop every other one of the older half too."""
+    kept = entries[:1]
+    for entry, later in pairwise(entries[1:-RECENT]):
+        if not _is_needless(kept[-1], entry, later):
+            kept.append(entry)
+    kept += entries[-RECENT - 1 :]
+    if len(kept) > ENTRIES_MAX - RECENT:
+        del kept[1 : len(kept) // 2 : 2]
+    return kept
 
 
 def _is_needless(earlier: Entry, entry: Entry, later: Entry) -> bool:

@@ -138,6 +138,13 @@ def test_thinned_record_is_bounded_and_never_wrong(machine):
     assert machine.at(100.5)[0] == NOT_OBSERVED
 
 
+def test_thinning_of_a_busy_record_refuses_no_time(machine):
+    machine.see(*range(1, ENTRIES_MAX + 2), every_s=0.125)
+
+    assert len(machine.record.entries) < ENTRIES_MAX / 2
+    assert all(8 * (each - 1) <= machine.at(each) <= 8 * each for each in (100, 100.3, 100.6))
+
+
 @given(st.lists(st.tuples(st.integers(0, 2), st.integers(0, 6), st.integers(0, 6)), max_size=8))
 def test_covered_period_has_a_revision_for_each_time(steps):
     entries = [Entry(1, 100, 100)]
