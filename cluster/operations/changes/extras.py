@@ -26,6 +26,8 @@ LOOKUP_S: Final = 0.25
 """TTLs are read in groups of `LOOKUPS`, for this long. The others wait for the next call."""
 LIST_PAUSE: Final = 20
 """After a list of all leases, this multiple of its duration passes until the next."""
+LEASE_COST_S_MAX: Final = 20e-6
+"""A list that has taken longer for each lease has only waited, as for an election."""
 RETRY_S: Final = 5.0
 UNKNOWN_SUM: Final = -1
 
@@ -134,7 +136,8 @@ class Extras:
     def _list_leases(self, client: EtcdClient) -> None:
         began_s = time.monotonic()
         present = set(client.leases())
-        self._list_at_s = began_s + LIST_PAUSE * (time.monotonic() - began_s) * bool(present)
+        cost_s = min(time.monotonic() - began_s, LEASE_COST_S_MAX * len(present))
+        self._list_at_s = began_s + LIST_PAUSE * cost_s
         if self._resumed_sum is not None and self._resumed_sum == _checksum(present):
             self._leases |= present
         elif self._resumed_sum is not None:

@@ -314,7 +314,7 @@ def lose_host(scene: Scene) -> None:
         cluster.start(f"--from-snapshot {cluster.destination}{cluster.identity}")
         go_on_after_restore(scene, began_s, *(cluster.record.states[e.revision] for e in later))
     else:
-        begin_empty(scene, {DIRECTORY})
+        begin_empty(scene)
     scene.note_gap(NO_SUPERVISOR, lost_s, time.time())
 
 
@@ -322,15 +322,15 @@ def wipe(scene: Scene) -> None:
     with scene.gap(NO_SUPERVISOR):
         scene.note_gap(NO_SUPERVISOR, -inf, time.time(), {LIVE})  # of the new cluster
         scene.shell.require("conclave down --wipe --yes -q")
-        begin_empty(scene, BACKUPS)
+        begin_empty(scene)
 
 
-def begin_empty(scene: Scene, contested: set[str]) -> None:
+def begin_empty(scene: Scene) -> None:
     cluster, began_s = scene.cluster, time.time()
     cluster.start()
     cluster.record, cluster.live_leases = Record(1), set()
     cluster.note(began_s, "a new cluster")
-    scene.truth.contested |= contested
+    scene.truth.contested |= BACKUPS
     with scene.writing():
         cluster.await_saved()
 

@@ -85,10 +85,14 @@ class Clock:
         ]
         return self.moments_of(reading_s) or [reading_s, *skips]
 
-    def is_ambiguous(self, reading_s: float) -> bool:
-        """A step's own moment is known only within the tolerance."""
+    def is_ambiguous(self, reading_s: float, asked_s: float) -> bool:
+        """A step's own moment is known only within the tolerance. After a lasting step, a reading
+        may also mean what the clock should have shown."""
         nearby = (reading_s - TOLERANCE_S, reading_s, reading_s + TOLERANCE_S)
-        return any(len(self.moments_of(each)) != 1 for each in nearby)
+        if any(len(self.moments_of(each)) != 1 for each in nearby):
+            return True
+        corrected_s = reading_s - (self.reading_at(asked_s) - asked_s)
+        return abs(self.moments_of(reading_s)[0] - corrected_s) > TOLERANCE_S
 
 
 def right_at(writes: list[Write], moment_s: float, later_s: float = 0.0) -> list[Write]:
@@ -144,7 +148,9 @@ class Truth:
         if query.is_listed:
             excuses = (DAMAGE,) if query.history else (DAMAGE, RIVALS)
             kinds = [kind for kind in kinds if kind in excuses]
-        elif query.reading_s is not None and self.clock.is_ambiguous(query.reading_s):
+        elif query.reading_s is not None and self.clock.is_ambiguous(
+            query.reading_s, query.asked_s
+        ):
             kinds.append(AMBIGUOUS)
         return kinds[0] if kinds else None
 

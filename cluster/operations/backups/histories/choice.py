@@ -166,6 +166,8 @@ class _Rule:
             e for each in self._holdings.lines for e in each if e.label.writer == known.writer
         )
         last = max(written, key=lambda each: each.label.history, default=None)
+        if last is None and known.writer == self._asked.writer and known.revision > 1:
+            return f"the cluster has reached revision {known.revision}, but has no snapshot there"
         return known.lack(line[0].last_revision) if last in line else None
 
     # A revision.

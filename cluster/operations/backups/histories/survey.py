@@ -78,14 +78,18 @@ def _unreadable_snapshot(shelf: Shelf, history: History) -> str | None:
 
 
 def _later_changes(shelf: Shelf, history: History, folders: Sequence[str]) -> str | None:
+    """Such a recording may be of its writer, or of one whose snapshots are all gone."""
     label, named = history.label, {each.label.recording for each in shelf.backups}
+    known = tuple(recording_prefix(each.label.cluster, each.label.writer) for each in shelf.backups)
     for name in sorted(set(filter(RECORDING.fullmatch, folders)) - named):
-        is_own = name.startswith(recording_prefix(label.cluster, label.writer))
-        is_later = is_own and _began_ms(name) >= _began_ms(label.recording or name)
-        files = (
-            [e for e in shelf.changes(name) if e.time_ms > ms_of(label.time)] if is_later else []
-        )
-        if any((each.after, each.last) != (history.last_revision,) * 2 for each in files):
+        if name.startswith(recording_prefix(label.cluster, label.writer)):
+            is_later = _began_ms(name) >= _began_ms(label.recording or name)
+            since_ms = ms_of(label.time)
+        else:
+            is_later = name.rsplit("-", 3)[0] == label.cluster and not name.startswith(known)
+            since_ms = history.ended_ms
+        files = (e for e in shelf.changes(name) if e.time_ms > since_ms and e.last > 1)
+        if is_later and any((e.after, e.last) != (history.last_revision,) * 2 for e in files):
             folder = shelf.path_of(f"{FOLDER}/{name}")
             return f"{folder} has later changes, but no snapshot leads to them"
     return None

@@ -198,6 +198,15 @@ def test_restored_cluster_names_its_parent_and_is_the_latest(schedule):
     assert schedule.latest().facts["revision"] == 3
 
 
+def test_changes_of_a_cluster_whose_only_snapshot_is_gone_refuse_the_newest_state(schedule):
+    schedule.take(3)
+    folder = schedule.directory / "changes/c-abcdef-21000101T000000Z-000000"
+    folder.mkdir(parents=True)
+    (folder / f"00000001-100-105-21000101T000001.000Z-n1-s0-{'0' * 16}.gz").touch()
+
+    assert schedule.candidates() == [4]
+
+
 @pytest.mark.parametrize("harm", [flip_a_bit, truncate, lambda path: path.write_bytes(b"")])
 def test_latest_is_refused_if_its_snapshot_is_damaged(schedule, harm):
     schedule.take(1)

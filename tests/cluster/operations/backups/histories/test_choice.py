@@ -95,6 +95,12 @@ def test_newest_state_is_refused_if_the_cluster_has_gone_further():
     assert result(PRODUCTION, shortfall=Shortfall(None, 31, "bbbbbb")) == ("aaaaaa-1", 30)
 
 
+def test_latest_is_refused_if_the_clusters_own_snapshots_are_all_gone():
+    known = Shortfall(None, 110, "bbbbbb")
+
+    assert result(PRODUCTION, shortfall=known, home="here", writer="bbbbbb") == [(None, 30)]
+
+
 def test_furthest_recording_of_one_cluster_is_the_newest():
     second = history("bbbbbb-2", 15, 18, home="there")
 
