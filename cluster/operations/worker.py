@@ -146,8 +146,9 @@ class Worker:
                     progress.report(*each["step"])
             if self._is_interrupted():
                 child.close_lifeline()
-            with suppress(TimeoutError):
-                await asyncio.wait_for(child.report_ready(), LOOK_S)
+            with suppress(TimeoutError):  # `wait_for` may swallow a cancellation in Python 3.11
+                async with asyncio.timeout(LOOK_S):
+                    await child.report_ready()
         return None
 
 

@@ -239,6 +239,21 @@ def test_copy_that_lacks_its_last_changes_is_refused(home, other_host, tmp_path)
     assert other_host("snapshot", "verify", directory).returncode == 5
 
 
+@pytest.mark.long
+def test_supervisor_survives_a_problem_that_is_found_at_any_moment(home, tmp_path):
+    home.done(*up(), *ENGINES["etcd"], *SCHEDULE, "backups")
+    flush(home)
+    home.done("snapshot", "verify")
+    record = tmp_path / "data/conclave/default/verified.json"
+
+    for number in range(40):
+        problem = {"path": f"/gone/{number}", "text": "it is damaged"}
+        write_json(record, read_json(record) | {"problems": [problem]})
+        time.sleep(0.77)  # each problem meets another moment of the supervisor's checks
+
+    assert len(events(home, "backup.gap")) > 10
+
+
 def test_restart_continues_the_recording_and_verifies_after_a_day(home, tmp_path):
     home.done(*up(), *SCHEDULE, "backups")
     flush(home)

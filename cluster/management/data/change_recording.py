@@ -106,8 +106,9 @@ class ChangeRecording:
     def _check_trust(self) -> None:
         """A real etcd goes on serving data that differs from the majority's."""
         if self.report and self._supervisor.config.engine == "etcd" and now_s() > self._trust_at_s:
-            self._trust_at_s, status = now_s() + TRUST_EVERY_S, self._status()
-            reasons, endpoint = objections(status), self.report["endpoint"]
+            self._trust_at_s, endpoint = now_s() + TRUST_EVERY_S, self.report["endpoint"]
+            status = self._status()  # it may notice a damaged backup, and so end the recording
+            reasons = objections(status)
             for node in status["nodes"]:
                 if node["client"] == endpoint and node["name"] in reasons:
                     self.end(reasons[node["name"]])

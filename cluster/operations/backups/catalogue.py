@@ -123,11 +123,16 @@ def of_one_cluster(shelf: Shelf, cluster: str, *, is_named: bool) -> list[Backup
     if cluster in names:
         return [each for each in shelf.backups if each.label.cluster == cluster]
     if not is_named:
-        raise BadRequest(
+        raise NotExact(
             f"cluster {cluster!r} has no intact backup in {location}",
             hint=f"conclave status -c {cluster}  # the first backup may be under way, or the disk "
             "is not mounted",
+            data={"cause": "it has no snapshot", "candidates": []},
         )
+    if not names and shelf.recordings():
+        hint = f"put their snapshots back, then conclave snapshot verify {quote(location)}"
+        data = {"cause": "it has only changes", "candidates": []}
+        raise NotExact(f"there is no snapshot in {location}", hint=hint, data=data)
     if not names:
         raise BadRequest(f"there are no scheduled backups in {location}", hint=NAMED_HINT)
     if len(names) > 1:

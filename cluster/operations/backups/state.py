@@ -15,7 +15,7 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager, nullcontext, suppress
 from pathlib import Path
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from conclave.cluster.directories.known_clusters import describe
 from conclave.cluster.directories.space import stopping_at_reserve
@@ -40,6 +40,9 @@ from conclave.cluster.operations.params import FromSource, OnState, RestoreSnaps
 from conclave.cluster.operations.times.lookup import Nearby, moment_of, revision_document
 from conclave.node.storage.snapshot_copy import AGE
 from conclave.node.storage.snapshot_file import SnapshotFile
+
+LISTS_MAX: Final = 3
+"""The schedule may delete a file between its listing and its reading."""
 
 
 class Wanted(NamedTuple):
@@ -114,9 +117,15 @@ def build(
     moment = None if wanted.at is None else moment_of(wanted.at, time.time())
     if wanted.is_file:
         return _of_file(wanted, directory)
-    reader, asked = reader_of(wanted, cluster, data, directory, present=present)
-    with fetching(reader.holdings.location, directory):
-        return _of_backups(reader, asked._replace(moment=moment), wanted.keys_only)
+    for attempts_left in reversed(range(LISTS_MAX)):
+        reader, asked = reader_of(wanted, cluster, data, directory, present=present)
+        try:
+            with fetching(reader.holdings.location, directory):
+                return _of_backups(reader, asked._replace(moment=moment), wanted.keys_only)
+        except NotExact:
+            if not (reader.is_outdated and attempts_left):
+                raise
+    raise AssertionError
 
 
 def reader_of(
@@ -141,7 +150,7 @@ def reader_of(
 
 
 def _of_backups(reader: Reader, asked: Asked, keys_only: bool) -> State:
-    plan, snapshot, replay = reader.read(asked)
+    plan, snapshot, replay = reader.read(asked, keys_only=keys_only)
     label, exact, moment = plan.span.snapshot.label, plan.exact, asked.moment
     doubt = replay.doubt
     if moment and exact and (exact.time_s is None or ms_of(label.time) > moment.wall_s * 1e3):

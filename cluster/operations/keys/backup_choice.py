@@ -133,6 +133,8 @@ def _from_latest() -> Iterator[None]:
     try:
         yield
     except NotExact as error:
+        if not error.data["candidates"]:
+            raise
         candidates = [{**each, "source": LATEST} for each in error.data["candidates"]]
         raise NotExact.among(error.message, error.data["cause"], candidates) from error
 

@@ -2,6 +2,7 @@
 
 import os
 import shutil
+import sys
 import time
 import warnings
 from contextlib import ExitStack
@@ -73,7 +74,8 @@ def follow(seed: int, shell: Shell, etcd: str) -> None:
                 damage(scene)
         finally:
             shell.script.append(summary.line_of(asker.tally))
-            if summary.KEEP in os.environ and (shell.findings or asker.tally[summary.REFUSED]):
+            is_notable = sys.exception() or shell.findings or asker.tally[summary.REFUSED]
+            if summary.KEEP in os.environ and is_notable:
                 keep(scene, Path(os.environ[summary.KEEP], str(seed)))
 
 

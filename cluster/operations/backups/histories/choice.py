@@ -219,7 +219,7 @@ class _Rule:
             for line in self._own
             if line not in exact and _has_data(line) and self._may_have(line, time_ms)
             if homes.isdisjoint(each.label.home for each in line)
-            if not any(was_rehearsal(line, parent, time_ms) for parent in exact)
+            if not any(was_rehearsal(line, each, self._lines, time_ms) for each in exact)
         ]
         if len(exact) == 1 and not rivals:
             ((line, (recording, found)),) = exact.items()

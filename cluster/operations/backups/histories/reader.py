@@ -10,7 +10,7 @@ from math import inf
 from pathlib import Path
 from typing import Final
 
-from conclave.cluster.model.backup import BackupState
+from conclave.cluster.model.backup import BackupState, Candidate
 from conclave.cluster.model.errors import NotExact
 from conclave.cluster.operations.backups import lineage
 from conclave.cluster.operations.backups.contents import contents_of
@@ -65,11 +65,17 @@ class Reader:
         """`directory` is for temporary files."""
         self.shelf, self._identity, self._directory = shelf, identity, directory
         self.holdings = Holdings(shelf.destination.location, [], shortfall)
+        self.is_outdated = False
+        """A file of the list is gone. Retention may have deleted it for a newer one."""
         self._histories = survey.histories_in(shelf, backups)
         self.holdings.lines = survey.lines_of(self._histories, self._continues)
 
-    def read(self, asked: Asked) -> tuple[Plan, SnapshotFile, Replay]:
-        """The state of a request. Raises like `choose`."""
+    def read(self, asked: Asked, *, keys_only: bool = True) -> tuple[Plan, SnapshotFile, Replay]:
+        """The state of a request. Raises like `choose`.
+
+        Args:
+            keys_only: a candidate may have a `Doubt`.
+        """
         damaged = self.holdings.damaged
         if asked.moment is not None:
             self._look_up(asked.moment)
@@ -78,9 +84,11 @@ class Reader:
             try:
                 plan = choose(self.holdings, asked)
             except NotExact as error:
-                self._check_candidates(error, asked)
+                checked = self._checked(error.data["candidates"], asked, keys_only)
                 if len(damaged) == known:
-                    raise
+                    if not checked:
+                        raise
+                    raise NotExact.among(error.message, error.data["cause"], checked) from None
                 continue
             if found := self._replayed(plan):
                 # A longer file may have replaced the last one meanwhile.
@@ -89,14 +97,16 @@ class Reader:
 
     def refusal_of(self, plan: Plan, what: str, doubt: Doubt) -> NotExact:
         """For a state whose keys are known, but not its leases or users."""
-        later = (
-            e.label.revision for e in plan.history.snapshots if e.label.revision > plan.revision
-        )
-        nearby = {next(later, None): "the first later snapshot", doubt.revision: NEAREST_WHOLE}
-        revisions = (Nearby(each, text) for each, text in nearby.items() if each)
-        candidates = candidates_near(self.holdings, plan.history, revisions)
         what = f"the backups in {self.holdings.location} cannot give exactly {what}"
-        return NotExact.among(what, doubt.reason, candidates)
+        return NotExact.among(what, doubt.reason, self._without(doubt, plan))
+
+    def _without(self, doubt: Doubt, plan: Plan) -> list[Candidate]:
+        """The nearest states that do not have the doubt of a plan."""
+        snapshots = (each.label.revision for each in plan.history.snapshots)
+        later = next((each for each in snapshots if each > plan.revision), None)
+        nearby = {later: "the first later snapshot", doubt.revision: NEAREST_WHOLE}
+        revisions = (Nearby(each, text) for each, text in nearby.items() if each)
+        return candidates_near(self.holdings, plan.history, revisions)
 
     def _look_up(self, moment: Moment) -> None:
         def batches(file: ChangeFile) -> Iterator[Batch]:
@@ -108,14 +118,23 @@ class Reader:
                 if found := survey.look_up(history, name, moment, batches):
                     self.holdings.times[name] = found
 
-    def _check_candidates(self, refusal: NotExact, asked: Asked) -> None:
-        for each in refusal.data["candidates"]:
+    def _checked(self, offered: list[Candidate], asked: Asked, keys_only: bool) -> list[Candidate]:
+        """Read the small candidates, up to a damaged file, and replace those with a doubt."""
+        found: dict[tuple[str | None, int], Candidate] = {}
+        for each in offered:
             plan = choose(self.holdings, Asked(each["revision"], None, each["history"], asked.home))
             files = [file for file in plan.span.files if file.after < plan.revision]
             size_bytes = plan.span.snapshot.label.size_bytes + sum(e.size_bytes for e in files)
+            instead = [each]
             with suppress(NoKey):
-                if size_bytes <= CHECKED_BYTES_MAX and not self._replayed(plan):
-                    return
+                if size_bytes <= CHECKED_BYTES_MAX:
+                    if (replayed := self._replayed(plan)) is None:
+                        break
+                    if (doubt := replayed[1].doubt) and not keys_only:
+                        instead = self._without(doubt, plan)
+            for one in instead:
+                found.setdefault((one["history"], one["revision"]), one)
+        return [*found.values()]
 
     def _replayed(self, plan: Plan) -> tuple[SnapshotFile, Replay] | None:
         """None = a file is damaged. It is then among those of the holdings."""
@@ -141,7 +160,11 @@ class Reader:
         return snapshot, replay
 
     def _snapshot(self, span: Span) -> SnapshotFile:
-        return self.shelf.snapshot(span.snapshot, self._identity, self._directory)
+        try:
+            return self.shelf.snapshot(span.snapshot, self._identity, self._directory)
+        except FileNotFoundError as error:
+            self.is_outdated = True
+            raise ConfigError(f"{span.snapshot.path} is gone") from error
 
     def _batches(self, file: ChangeFile) -> Iterator[Batch]:
         """Raises `Mismatch` if the file is damaged or gone."""
@@ -153,6 +176,7 @@ class Reader:
             is_bad_disk = error.errno == EIO and self.shelf.destination.path
             if error.errno != ENOENT and not is_bad_disk:
                 raise  # the next attempt may read it
+            self.is_outdated |= error.errno == ENOENT
             text = f"cannot read {self.shelf.path_of(file.name)}: {error.strerror}"
         self.holdings.damaged[file.name] = text
         raise Mismatch(text)

@@ -1,8 +1,9 @@
 """Tells whether one history has taken the place of another. Pure.
 
-A history *follows* an earlier one if it has begun with a restore, both are of one *family*, and the
-earlier one has saved nothing since. Parents and machines connect a family. So the restore of one
-cluster does not end another cluster that only shares its name.
+A history *follows* an earlier one if it has begun with a restore, and the earlier one has saved
+nothing since. That applies to the histories of its own machine. If its data is from another
+machine, it applies to the whole *family* that parents and machines connect. So a restore ends
+neither a cluster that only shares the name, nor the parent of a rehearsal.
 """
 
 from __future__ import annotations
@@ -17,9 +18,15 @@ Line = tuple[History, ...]
 
 def has_ended(line: Line, others: Sequence[Line], lines: Sequence[Line]) -> bool:
     """Whether some of the `others` follow a line. `lines` are all of the destination."""
-    family = _family_of(line, lines)
-    later = [(each, other in family) for other in others for each in other]
-    return all(any(_follows(each, earlier, is_kin) for each, is_kin in later) for earlier in line)
+    family, homes = _family_of(line, lines), _homes(line)
+
+    def may_end(history: History, other: Line) -> bool:
+        parents = (e for each in lines for e in each if e.id == history.label.parent)
+        has_moved = any(each.label.home != history.label.home for each in parents)
+        return history.label.home in homes or (has_moved and other in family)
+
+    later = [(each, may_end(each, other)) for other in others for each in other]
+    return all(any(_follows(each, earlier, may) for each, may in later) for earlier in line)
 
 
 def has_outlasted(history: History, earlier: History) -> bool:
@@ -39,9 +46,11 @@ def is_new_after(line: Line, earlier: Line) -> bool:
     return any(all(has_outlasted(root, each) for each in earlier) for root in roots)
 
 
-def was_rehearsal(line: Line, parent: Line, time_ms: float) -> bool:
-    """Whether a line began with the data of one that has gone on, and had ended by a time."""
-    return _is_child(line, parent) and all(each.ended_ms < time_ms for each in line)
+def was_rehearsal(line: Line, current: Line, lines: Sequence[Line], time_ms: float) -> bool:
+    """Whether a line began with data from the current one's machine, and had ended by a time."""
+    parents = (each for each in lines if _homes(each) & _homes(current))
+    is_over = all(each.ended_ms < time_ms for each in line)
+    return is_over and any(_is_child(line, each) for each in parents)
 
 
 def ancestors_of(own: Sequence[Line], lines: Sequence[Line]) -> list[Line]:
@@ -56,10 +65,13 @@ def _is_child(line: Line, parent: Line) -> bool:
     return any(each.label.parent == other.id for each in line for other in parent)
 
 
+def _homes(line: Line) -> set[str]:
+    return {each.label.home for each in line}
+
+
 def _family_of(line: Line, lines: Sequence[Line]) -> list[Line]:
     def is_kin(one: Line, other: Line) -> bool:
-        homes = {each.label.home for each in one}.intersection(each.label.home for each in other)
-        return bool(homes) or _is_child(one, other) or _is_child(other, one)
+        return bool(_homes(one) & _homes(other)) or _is_child(one, other) or _is_child(other, one)
 
     family = [line]
     for member in family:
@@ -67,11 +79,11 @@ def _family_of(line: Line, lines: Sequence[Line]) -> list[Line]:
     return family
 
 
-def _follows(history: History, earlier: History, is_kin: bool) -> bool:
+def _follows(history: History, earlier: History, may_end: bool) -> bool:
     if not has_outlasted(history, earlier):
         return False
     if history.label.found is not None:
-        return is_kin and history.label.parent is not None
+        return may_end and history.label.parent is not None
     first = history.snapshots[0].label  # without a parent, only the jump of a restore shows
     is_bumped = first.compacted > earlier.last_revision
     return first.keys > 0 and (is_bumped or first.writer == earlier.label.writer)

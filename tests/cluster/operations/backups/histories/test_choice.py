@@ -152,6 +152,14 @@ def test_restore_of_one_cluster_does_not_end_another_of_that_name():
     assert result(PRODUCTION, staging, restored, home="there") == ("bbbbbb-3", 100)
 
 
+def test_restore_of_a_rehearsal_does_not_end_its_parent():
+    then = history("aaaaaa-1", 1, 10)
+    rehearsal = history("bbbbbb-2", 100, 110, home="there", parent="aaaaaa-1", after=[then])
+    again = history("bbbbbb-3", 200, home="there", parent="bbbbbb-2", after=[PRODUCTION])
+
+    assert result(PRODUCTION, rehearsal, again) == [("aaaaaa-1", 30), ("bbbbbb-3", 200)]
+
+
 def test_latest_reaches_into_the_history_of_the_lost_machine():
     restored = history("bbbbbb-2", 100, home="there", parent="aaaaaa-1", after=[PRODUCTION])
     at = {"moment": Moment(25), "times": [(PRODUCTION, Exact(25, 25, 0))]}
