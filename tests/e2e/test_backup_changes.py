@@ -254,6 +254,20 @@ def test_supervisor_survives_a_problem_that_is_found_at_any_moment(home, tmp_pat
     assert len(events(home, "backup.gap")) > 10
 
 
+@pytest.mark.long
+def test_rehearsal_does_not_succeed_a_cluster_that_is_only_idle(home, other_host, tmp_path):
+    shared = str(tmp_path / "backups")
+    home.done(*up(), *SCHEDULE, shared)
+    Cluster("default").kv.put("order", "paid")
+    flush(home)
+    other_host.done(*up(), "--from-snapshot", shared, *SCHEDULE, shared)
+    other_host.done("kv", "put", "order", "rehearsal")
+    flush(other_host)
+    other_host.done("down")
+
+    until(lambda: other_host("snapshot", "status", shared).returncode == 2, "the refusal")
+
+
 def test_restart_continues_the_recording_and_verifies_after_a_day(home, tmp_path):
     home.done(*up(), *SCHEDULE, "backups")
     flush(home)

@@ -17,6 +17,7 @@ from conclave.cluster.model.external import expected_cluster_id
 from conclave.cluster.model.node_choice import objections
 from conclave.cluster.operations.access import Access
 from conclave.cluster.operations.backups import files
+from conclave.cluster.operations.backups.label import BACKUP_NAME
 from conclave.cluster.operations.backups.record import (
     check_mounted,
     read_record,
@@ -62,10 +63,11 @@ def record(
             return {name: list(database.items(name)) for name in AUTH_BUCKETS}
 
     with files.writing(f"to {data}", ""):
+        cluster, writer = status["cluster"], writer_id(data, record_with_token(data))
         job = Job(
             destination=destination,
             data=data,
-            prefix=recording_prefix(status["cluster"], writer_id(data, record_with_token(data))),
+            prefix=recording_prefix(cluster, writer),
             encrypt_to=encrypt_to,
             lag_s=lag_ms / 1e3,
             clock=clock,
@@ -75,8 +77,14 @@ def record(
             runs_etcd=status["engine"] == "etcd",
             fetch_users=fetch_users,
             has_snapshot=partial(_has_snapshot, data, destination),
+            other_snapshots=partial(_other_snapshots, destination, cluster, writer),
         )
         return (yield from Recorder(job).run())
+
+
+def _other_snapshots(destination: Destination, cluster: str, writer: str) -> set[str]:
+    names = filter(None, map(BACKUP_NAME.fullmatch, destination.sizes()))
+    return {each[0] for each in names if each[1] == cluster and f"Z-{writer[:6]}." not in each[0]}
 
 
 def _has_snapshot(data: Path, destination: Destination, recording: str) -> bool:

@@ -95,6 +95,8 @@ class Job:
     """From an endpoint."""
     has_snapshot: Callable[[str], bool]
     """As for `Writer`."""
+    other_snapshots: Callable[[], set[str]]
+    """The names of those that other writers have saved under the cluster's name."""
 
 
 class Poll(NamedTuple):
@@ -133,6 +135,7 @@ class Recorder:
         """The batches that the writer has got have all changes up to this time."""
         self._asked_s = 0.0
         """When the supervisor has last asked to save at once."""
+        self._others: set[str] = set()
         self._failures = 0
         self._stuck_s = STUCK_S
         self._served_s = now_s()
@@ -241,10 +244,18 @@ class Recorder:
         pause_s = 0.9 * (job.lag_s - 2 * self._poll_s)
         self._end, self._extras_s = start, start.time_s
         self._timing.begin(start.revision, start.time_s)
-        self._writer = Writer(job.destination, job.data, start, pause_s, job.has_snapshot)
+        callbacks = job.has_snapshot, self._look_for_others
+        self._writer = Writer(job.destination, job.data, start, pause_s, *callbacks)
         if not start.number:  # the first file shows a reader that none is missing
             self._lacks_times = self._has_changes = True
         return self._writer
+
+    def _look_for_others(self) -> None:
+        """A cluster that was restored from these backups counts as the successor of this one,
+        unless this one saves another file. It may be only a rehearsal."""
+        known, self._others = self._others, self._job.other_snapshots()
+        if self._others - known:
+            self._lacks_times = True
 
     def _take(self, feed: Feed, wait_s: float) -> int:
         """Add the events that have arrived to the next batch, and return their size."""

@@ -64,6 +64,7 @@ class Writer:
         start: Bookmark,
         pause_s: float,
         has_snapshot: Callable[[str], bool],
+        on_idle: Callable[[], None] = lambda: None,
     ) -> None:
         """Start the thread.
 
@@ -71,9 +72,10 @@ class Writer:
             pause_s: the least time between two writes. S3 charges for each.
             has_snapshot: whether the newest snapshot of a recording is still there, if it had one.
                 It raises `ClusterError` if the disk is not mounted.
+            on_idle: is called on the thread after a while without changes. It may use the disk.
         """
         self._destination, self._data, self._pause_s = destination, data, pause_s
-        self._has_snapshot = has_snapshot
+        self._has_snapshot, self._on_idle = has_snapshot, on_idle
         self.saved = start
         self.error: OSError | ClusterError | None = None
         """Why the last write has failed."""
@@ -128,6 +130,7 @@ class Writer:
             if not (pieces := self._await_pieces()):
                 with suppress(OSError, ClusterError):  # no change is waiting
                     self.is_lost = not self._has_snapshot(self.saved.recording)
+                    self._on_idle()
                 continue
             began_s = time.monotonic()
             try:
