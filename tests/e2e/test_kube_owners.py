@@ -124,6 +124,11 @@ def test_deleted_definition_returns_from_the_backups_with_its_family(fresh, tmp_
         create(kubectl, "Service", "web", first, spec={"ports": [{"port": 80}]})
         objects = kubectl.uids(kinds)
         document(cluster, "restart", "controller-manager")  # else it finds the kind after 30 s
+        # The collector never deletes the dependents of a kind that was gone before it has seen it.
+        probe = create(kubectl, "Widget", "probe", version="example.com/v1")
+        create(kubectl, "Secret", "probe", probe)
+        kubectl("delete widget probe -n shop")
+        until(lambda: kubectl.uids(kinds) == objects, "the garbage collector's first deletion")
         kubectl(f"delete crd {WIDGETS}")
         until(lambda: not kubectl.items("secrets,services"), "the garbage collection")
         assert cluster.client.call("snapshot.flush")["saved"]

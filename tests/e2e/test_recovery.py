@@ -69,7 +69,8 @@ def test_stopped_cluster_keeps_its_old_stores_and_shuts_them_out(fresh, engine):
     put(cluster, "new")
     lose_disks(cluster, "n3")
     shutil.copytree(place / "n3", data / "n3", dirs_exist_ok=True)
-    assert "the data belongs to" in conclave(cluster, "start", "n3").stderr
+    refused = conclave(cluster, "start", "n3").stderr
+    assert "the data belongs to" in refused or "the data of another cluster" in refused
     assert keys(cluster) == {"old", "new"}
 
 

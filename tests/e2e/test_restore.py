@@ -15,7 +15,7 @@ import pytest
 
 from conclave import BadRequest, Conflict, Degraded
 from conclave.cluster.model.recovery import BUMP
-from conclave.cluster.operations.keys import timeline_file
+from conclave.cluster.operations.times import record_file
 from conclave.node.proto import rpc
 from tests.support.etcdctl import Etcdctl
 from tests.support.etcdutl import etcdutl
@@ -146,7 +146,7 @@ def test_bump_passes_an_etcd_that_was_killed_with_writes_in_its_log(fresh, file)
         seen = client.put(rpc.PutRequest(key=b"k")).header.revision
         os.kill(cluster.pid("n1"), signal.SIGKILL)
     cluster.down()
-    for record in (cluster.data / "saved/.bumped.json", cluster.data / timeline_file.NAME):
+    for record in (cluster.data / "saved/.bumped.json", cluster.data / record_file.NAME):
         record.unlink(missing_ok=True)
     file.write_bytes(snapshot_bytes([b"old"]))
 

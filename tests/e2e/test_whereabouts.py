@@ -308,7 +308,7 @@ def test_single_real_etcd_does_not_start_without_its_database(home: ConclaveHome
 
     refused = home("up")
 
-    assert "the database was lost" in refused.stderr
+    assert "has no member/snap/db" in refused.stderr
     assert "try: conclave recover" in refused.stderr
 
 
