@@ -84,6 +84,7 @@ def jwt_flag(directory):
     return f"--auth-token=jwt,pub-key={public},priv-key={private},sign-method=ES256"
 
 
+@pytest.mark.long
 def test_schedule_outlives_the_first_endpoint_and_a_new_cluster_id(home, tmp_path):
     with EtcdCluster(tmp_path, 2, FAST) as etcd:
         connect(home, etcd, "--allow-maintenance")

@@ -46,6 +46,7 @@ def test_member_is_started_and_replaced_after_a_plan(etcd, home):
     assert events.index("member.added") < events.index("member.promoted")
 
 
+@pytest.mark.long
 def test_damaged_store_fails_the_start_and_is_set_aside(etcd, home):
     keys = etcd.keys("a")
     etcd.connect(home)

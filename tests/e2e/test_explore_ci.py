@@ -123,6 +123,7 @@ def test_whole_search_fits_one_screen(checkout):
     assert sum("(never: put bank/b)" in line for line in lines) == 1
 
 
+@pytest.mark.long
 def test_killed_search_resumes_with_the_same_findings(checkout, searched):
     bank = checkout()
     command = f"{CRASHES} --report it.json --resume it.json"
@@ -166,6 +167,7 @@ def test_workflow_annotates_a_pull_request_whose_regression_test_fails(checkout,
     assert "### step 2 fails if bank crashes" in bank.read("summary.md")
 
 
+@pytest.mark.long
 def test_workflow_merges_its_shards(checkout):
     merge = checkout()
     merge.fix()

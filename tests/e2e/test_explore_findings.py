@@ -130,6 +130,7 @@ def test_mutex_with_a_session_for_each_request_is_released(explore, built):
     assert_passed(explore(MUTEX, LOCK_IS_LOST, BUILT=built, SESSION="request"))
 
 
+@pytest.mark.long
 @needs_patroni("4.0.6")
 def test_patroni_4_0_6_keeps_an_old_cache_after_a_compaction(explore):
     finding = only_finding(explore(PATRONI, WATCH_IS_COMPACTED, PATRONI="4.0.6", LIMIT=SHORT))
@@ -137,6 +138,7 @@ def test_patroni_4_0_6_keeps_an_old_cache_after_a_compaction(explore):
     assert finding["title"].startswith("step 2 fails if the history is compacted")
 
 
+@pytest.mark.long
 @needs_patroni("4.0.7")
 def test_patroni_4_0_7_reads_again_after_a_compaction(explore):
     assert_passed(explore(PATRONI, WATCH_IS_COMPACTED, PATRONI="4.0.7"))

@@ -78,6 +78,7 @@ def assert_passed(report, names):
     assert report.outcome == "passed", summary_of(report)
 
 
+@pytest.mark.long
 @needs("helm")
 def test_helm_cannot_be_run_again_after_a_crash(kube):
     report = report_of(kube, "helm upgrade --install shop ./chart", only=RELEASE_CRASHES)
@@ -224,6 +225,7 @@ def test_controller_that_removes_another_finalizer_at_a_deletion_is_found(explor
     assert only_finding(report).title.startswith("app removes another client's finalizer from")
 
 
+@pytest.mark.long
 @NEEDS_NEW_KOPF
 def test_controller_with_preconditions_survives_a_stale_list_and_a_conflict(explore):
     names, variables = [STALE, CONFLICT, AT_DELETION], {"DELETES": "by-owner"}

@@ -70,6 +70,7 @@ def kube(shared, tmp_path, monkeypatch):
         yield lent
 
 
+@pytest.mark.long
 def test_wrong_field_is_a_finding_and_each_run_begins_with_the_files_of_setup(kube):
     with pytest.raises(AssertionError) as caught:
         kube.explore(

@@ -25,6 +25,7 @@ def home(tmp_path: Path) -> Iterator[ConclaveHome]:
         home("down", "--all", "--wipe", "--yes")
 
 
+@pytest.mark.first_in_ci
 @pytest.mark.parametrize("options", [(), ("--data", "here"), ("--ephemeral",)])
 @pytest.mark.parametrize("deed", [("down", "--wipe", "--yes"), ("rm", "--force", "--yes")])
 def test_reports_survive_the_data(

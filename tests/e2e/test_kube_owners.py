@@ -75,6 +75,7 @@ def lose_namespace(kubectl):
     kubectl("wait --for=delete namespace/shop --timeout=2m")
 
 
+@pytest.mark.long
 def test_owners_return_under_controllers_that_run_and_then_under_stopped_ones(fresh, tmp_path):
     cluster = fresh(1)
     with ControlPlane(cluster, "--fake-nodes=1") as plane:

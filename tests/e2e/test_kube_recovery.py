@@ -19,6 +19,7 @@ MAPS = "/api/v1/namespaces/default/configmaps"
 GONE = 410
 
 
+@pytest.mark.long
 def test_deployment_scales_after_a_recovery(fresh, tmp_path):
     cluster = fresh(5, "--tls", "--client-cert-auth", "--election-timeout=3s")
     acknowledged, stop = {}, Event()

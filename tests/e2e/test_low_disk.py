@@ -51,6 +51,7 @@ with Cluster.up(2, ready_timeout=120, **settings) as cluster:
 """
 
 
+@pytest.mark.first_in_ci
 @pytest.mark.parametrize("engine", ["conclave", "etcd"])
 def test_work_that_does_not_fit_is_refused(tmp_path, engine):
     if subprocess.run([*UNSHARE, "true"], capture_output=True).returncode:

@@ -53,6 +53,7 @@ def test_search_with_images_finds_the_bug_behind_the_call(explore):
     assert report.findings[0].title.startswith("Secret mail/mine is missing after step 1")
 
 
+@pytest.mark.long
 def test_fixed_operator_passes_with_images(explore):
     scenario = queue_scenario({"broker": BROKER}, f"{OPERATOR} fixed")
 

@@ -53,6 +53,7 @@ def test_failed_command_is_named_with_its_output(operator: Operator) -> None:
     ],
     ids=["start fails", "start has no effect"],
 )
+@pytest.mark.long
 def test_member_that_does_not_return_is_reported_with_its_repair(
     operator: Operator, staging: Staging, start: str, reason: str
 ) -> None:

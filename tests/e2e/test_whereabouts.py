@@ -272,6 +272,7 @@ def test_deleted_directory_becomes_a_new_cluster_on_request(home: ConclaveHome) 
     assert stopped_with_a_key(home).name == "default"
 
 
+@pytest.mark.first_in_ci
 @BOTH_ENGINES
 def test_stores_without_their_settings_get_no_new_ids(home: ConclaveHome, engine: str) -> None:
     file = stopped_with_a_key(home, engine) / "cluster.json"

@@ -36,6 +36,7 @@ def test_sequence_keeps_the_invariants(seed):
     assert outcome.has_passed, outcome.script
 
 
+@pytest.mark.long
 @pytest.mark.timeout(900)
 def test_connected_sequence_keeps_the_invariants():
     etcd = str(chosen("etcdutl").with_name("etcd"))

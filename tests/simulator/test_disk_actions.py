@@ -145,6 +145,7 @@ def test_process_whose_write_fails_is_replaced_by_one_that_catches_up() -> None:
     world.calm()
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_added_members_use_and_discard_copies() -> None:
     hits: set[str] = set()

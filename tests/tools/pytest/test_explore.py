@@ -141,6 +141,7 @@ def test_fixtures_do_not_load_the_search():
     assert "conclave.tools.explore" not in loaded
 
 
+@pytest.mark.long
 @pytest.mark.e2e
 def test_finding_fails_its_test_and_a_correct_run_passes(tmp_path):
     home = ConclaveHome(tmp_path)
