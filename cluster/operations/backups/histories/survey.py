@@ -143,8 +143,12 @@ def look_up(
 
 def _near(files: Sequence[ChangeFile], began_ms: int, time_ms: float) -> Iterator[int]:
     """The indexes of the files that may have entries about a time of the wall clock."""
+    skews = [each.skew_ms for each in files if each.skew_ms is not None]
+    step_ms = max(skews, default=0) - min(skews, default=0)
     for index, ends in enumerate(pairwise([began_ms, *(each.time_ms for each in files)])):
-        if min(ends) - NEAR_MS <= time_ms <= max(ends) + NEAR_MS:
+        # The name of a file with a step of the clock has only the time after it.
+        margin_ms = NEAR_MS + (step_ms if files[index].skew_ms is None else 0)
+        if min(ends) - margin_ms <= time_ms <= max(ends) + margin_ms:
             yield from range(max(0, index - 1), index + 1)
             for late in range(index + 1, len(files)):  # a watch had to catch up first
                 if not files[late - 1].has_times or files[late - 1].skew_ms is not None:
