@@ -376,14 +376,15 @@ def test_recording_survives_each_member_and_large_revisions(home, engine):
             keys = (b"large/%d/%d" % (number, each) + bytes(2000) for each in range(100))
             puts = [rpc.RequestOp(request_put=rpc.PutRequest(key=key)) for key in keys]
             client.txn(rpc.TxnRequest(success=puts))
-        cluster.kv.delete(prefix="large/1")  # more than one fragment
+        cluster.kv.delete(prefix="large/1")
         state = everything(client)
+    flush(home)
+    assert not events(home, "backup.gap")
 
     home.done("snapshot", "restore", "latest", "--yes")
 
     with client_of(home) as client:
         assert everything(client) == state
-    assert not events(home, "backup.gap")
 
 
 @pytest.mark.long

@@ -207,7 +207,7 @@ def test_compacted_revision_comes_from_the_backups_if_they_have_it(fresh, tmp_pa
     error = cluster.home.document(*restore, "3")
     cluster.home.done(*restore, "4", "--yes")
 
-    assert (error["exit"], "no backup" in error["message"]) == (Exit.CONFLICT, True)
+    assert (error["socket_code"], error["cause"]) == ("not-exact", "no backup has it")
     assert keys(cluster) >= {"app/a", "app/\N{SNOWMAN}"}
     assert restore_keys(cluster.client, "other", snapshot="latest", dry_run=True)["snapshot"]
 

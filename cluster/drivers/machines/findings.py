@@ -6,6 +6,8 @@ import re
 from pathlib import PurePosixPath
 from typing import Final
 
+import msgspec
+
 from conclave.cluster.drivers.last_seen import Seen
 from conclave.cluster.drivers.machines.probe import Answers
 from conclave.cluster.drivers.machines.setup import Setup
@@ -68,11 +70,17 @@ class Findings:
             new_store_defect=self._against_new_store(),
         )
 
-    def to_remember(self, place: str) -> Seen:
-        """For a store that is in use."""
-        answers, setup = self._answers, self._setup
+    def to_remember(self, place: str) -> Seen | None:
+        """None = this look adds nothing to the last one."""
+        answers, setup, seen = self._answers, self._setup, self._seen
         is_forced = any("force-new-cluster" in each for each in setup.lasting_flags)
-        had_force = self._seen is not None and self._seen.script_had_force
+        if not self.is_in_use:
+            if seen is None or is_forced or not setup.is_known or answers.number("process") != 0:
+                return None
+            # A member without a quorum does not serve, but its process shows that the flag is gone.
+            flags = tuple(each for each in seen.flags if "force-new-cluster" not in each)
+            return msgspec.structs.replace(seen, flags=flags, script_had_force=False)
+        had_force = seen is not None and seen.script_had_force
         return Seen(
             place=place,
             mount=answers.first("mount"),

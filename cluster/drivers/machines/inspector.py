@@ -59,8 +59,8 @@ class Inspector:
         findings = Findings(name, answers, setup, seen, self.control.hint, serves=serves)
         found, test = findings.inspection(ids), guard(machine, asked, answers)
         self.guard, self.new_owner = test and machine.command(test), findings.new_owner
-        if findings.is_in_use:
-            self._last_seen.note(name, findings.to_remember(self._place))
+        if remembered := findings.to_remember(self._place):
+            self._last_seen.note(name, remembered)
         return found
 
     def note_apart(self, member_id: int) -> None:

@@ -235,6 +235,23 @@ def test_flags_of_the_last_process_stand_for_a_script(host, prints_pid):
     assert "wal has no log" in loss_of(host.member())
 
 
+def test_process_without_the_flag_counts_even_without_a_quorum(host):
+    def run(serves, **variables):
+        variables["ETCD_DATA_DIR"] = "data"
+        with open(next(host.data.glob("member/wal/*.wal"))) as log:
+            process = subprocess.Popen(
+                [host.program], env=variables, cwd=host.folder, stdin=subprocess.PIPE, stderr=log
+            )
+        host.member(check=f"echo {process.pid}", serves=serves)
+        process.communicate()
+
+    run(serves=True, ETCD_FORCE_NEW_CLUSTER="true")
+    assert FORCED in host.refusal()
+
+    run(serves=False)
+    assert host.refusal() is None
+
+
 def test_empty_directory_is_lost_only_where_the_store_was_seen(host):
     (host.data / "member").rename(host.folder / "member")
     assert loss_of(host.member()) is None
