@@ -20,7 +20,8 @@ from conclave.cluster.members.may_start import loss_of, may_start
 from conclave.cluster.members.member import Member
 from conclave.tools.drill.target.preset import static_pod_preset, unit_preset
 
-IDS = 7, 8
+IDS = 7, os.getpid()
+"""A process is found by the IDs in its log, so parallel tests need their own."""
 AS_ROOT = pytest.mark.skipif(os.getuid() != 0, reason="needs root")
 
 
