@@ -11,7 +11,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from datetime import UTC, datetime
-from math import inf
 from operator import attrgetter
 from typing import Final, NamedTuple
 
@@ -135,13 +134,19 @@ def time_text(wall_s: float) -> str:
 def _meanings(ordered: Sequence[Entry], moment: Moment) -> set[float]:
     """The steady times that a moment may stand for. There is at least one."""
     corrected_s = moment.wall_s - ordered[-1].skew_s
-    shown = set[float]()
+    if moment.is_relative:
+        return {corrected_s}
+    shown, known_s = set[float](), NEVER
     for entry, after in zip(ordered, [*ordered[1:], None], strict=True):
-        time_s, end_s = moment.wall_s - entry.skew_s, after.seen_s if after else inf
-        if after is None or abs(after.skew_s - entry.skew_s) > SAME_SKEW_S:
-            end_s = min(end_s, max(entry.seen_s, entry.confirmed_s) + TOLERANCE_S)
-        if entry.seen_s <= time_s < end_s and not moment.is_relative:
+        known_s = max(known_s, entry.seen_s, entry.confirmed_s)
+        end_s = after.seen_s if after else known_s + TOLERANCE_S
+        if entry.seen_s <= (time_s := moment.wall_s - entry.skew_s) < end_s:
             shown.add(time_s)
+        # The clock may have been set at any time of a gap.
+        if after and known_s + TOLERANCE_S <= (time_s := moment.wall_s - after.skew_s) < end_s:
+            shown.add(time_s)
+    if not shown and (time_s := moment.wall_s - ordered[0].skew_s) < ordered[0].seen_s:
+        return {time_s}
     return shown | {corrected_s} if _is_within(ordered, corrected_s) else shown or {corrected_s}
 
 

@@ -17,6 +17,7 @@ from tests.operations.times.cluster import TimedCluster
 from tests.operations.times.truth import State
 
 FILE = WORK / "tmp/state.db"
+REFUSAL = "cannot give exactly"
 PLANNED = ("created", "changed", "unchanged", "expired")
 """The counts of a plan whose sum is the number of keys in its source."""
 
@@ -177,7 +178,7 @@ def offers_in(errors: str, is_json: bool) -> list[tuple[int, str]] | None:
     """The revisions and commands of a refusal; None = it is another error."""
     if not is_json:
         found = re.findall(r"^\s*(?:try: )?(conclave .*--rev (\d+).*)", errors, re.MULTILINE)
-        return [(int(revision), line) for line, revision in found] or None
+        return [(int(n), line) for line, n in found] if found or REFUSAL in errors else None
     try:
         error = json.loads(errors[errors.rindex('{"schema"') :])
         candidates = error["data"]["candidates"]

@@ -148,6 +148,8 @@ class Truth:
         if query.is_listed:
             excuses = (DAMAGE,) if query.history else (DAMAGE, RIVALS)
             kinds = [kind for kind in kinds if kind in excuses]
+            if not query.history and len(self.moments_of(query)) > 1:  # two histories may have it
+                kinds.append(AMBIGUOUS)
         elif query.reading_s is not None and self.clock.is_ambiguous(
             query.reading_s, query.asked_s
         ):

@@ -328,6 +328,8 @@ class _Rule:
 
     def _refusal(self, what: str, why: str, candidates: Iterable[list[Candidate]]) -> NotExact:
         found = [each for of_line in candidates for each in of_line]
+        if not found:  # no snapshot of that history is intact
+            found = [each for line in self._own for each in self._furthest(line)]
         error = NotExact.among(f"{self._where} cannot give exactly {what}", why, found)
         if not found:
             error.hint = f"conclave snapshot verify {quote(self._holdings.location)}"

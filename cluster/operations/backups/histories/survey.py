@@ -132,8 +132,10 @@ def look_up(
     }
     if not near:
         return None
-    if len(skews) > 1:
-        near |= {0, len(files) - 1}  # a meaning of the moment counts only between them
+    if len(skews) > 1:  # the ends of the recording and the steps bound the meanings of a moment
+        steps = (index for index, each in enumerate(files) if each.skew_ms is None)
+        around = {each for index in steps for each in (index - 1, index, index + 1)}
+        near |= {0, len(files) - 1} | (around & {*range(len(files))})
     labels = (each.label for each in history.snapshots if not files[0].has_times)
     entries = [Entry(e.revision, ms_of(e.time) / 1e3) for e in labels if e.recording == recording]
     for run in _runs(files, near):

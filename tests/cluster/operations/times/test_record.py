@@ -1,7 +1,7 @@
 """The record of revisions by time: what it takes from the members, its file, and its lookup."""
 
 import pytest
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from conclave.cluster.model.errors import BadRequest
@@ -112,6 +112,23 @@ def test_lasting_step_leaves_durations_right_and_earlier_dates_ambiguous(machine
     assert machine.at(50.5) == (CLOCK_WAS_SET, [30, 31, 50, 51])
 
 
+def test_time_before_the_record_is_not_taken_for_a_later_one_after_a_step(machine):
+    machine.see(*range(1, 21))
+    machine.wall_s -= 6
+    machine.see(21, 22)
+
+    assert machine.at(-2) == (NOT_OBSERVED, [1])
+
+
+def test_time_in_a_gap_with_a_step_is_not_taken_for_one_outside_of_it(machine):
+    machine.see(*range(1, 21))
+    machine.wait(30)
+    machine.wall_s += 20
+    machine.see(21, 22)
+
+    assert machine.at(30)[0] == CLOCK_WAS_SET
+
+
 def test_entries_that_contradict_each_other_prove_nothing():
     set_back = [Entry(5, 100, 119), Entry(6, 60), Entry(7, 122)]
 
@@ -157,6 +174,28 @@ def test_covered_period_has_a_revision_for_each_time(steps):
     is_exact = [isinstance(revision_at(entries, Moment(each)), Exact) for each in times]
 
     assert covers(reversed(entries), 100, end_s) == all(is_exact)
+
+
+STEPS = st.lists(st.tuples(st.sampled_from([0, 0, -9, -3, 3, 9]), st.booleans()), max_size=6)
+
+
+@settings(max_examples=300, deadline=None)
+@given(STEPS, st.integers(-12, 40))
+def test_revision_is_that_of_a_moment_at_which_the_clock_has_shown_the_time(steps, reading):
+    """The revision N is written at the second N. Each step lasts 4 s, with or without readings."""
+    machine, offsets = Machine(), dict.fromkeys(range(-40, 2), 0)
+    machine.see(1)
+    for step_s, is_observed in [*steps, (0, True)]:
+        machine.wall_s += step_s
+        for _ in range(4):
+            second = len(offsets) - 40
+            offsets[second] = machine.wall_s + 1 - START - second
+            machine.see(second) if is_observed else machine.wait(1)
+    moments = [second for second, offset in offsets.items() if second + offset == reading]
+
+    found = machine.at(reading + 0.5)
+
+    assert not isinstance(found, int) or not moments or found in moments
 
 
 def report(time_s, applied, last_index=None, **facts):

@@ -101,6 +101,12 @@ def test_latest_is_refused_if_the_clusters_own_snapshots_are_all_gone():
     assert result(PRODUCTION, shortfall=known, home="here", writer="bbbbbb") == [(None, 30)]
 
 
+def test_history_without_an_intact_snapshot_leaves_the_others_as_candidates():
+    restored = history("aaaaaa-2", 100, 110, parent="aaaaaa-1")
+
+    assert result(PRODUCTION, restored, damaged=[restored.label]) == [("aaaaaa-1", 30)]
+
+
 def test_furthest_recording_of_one_cluster_is_the_newest():
     second = history("bbbbbb-2", 15, 18, home="there")
 
