@@ -135,10 +135,11 @@ class Period(TypedDict):
     cluster: str
     history: str
     first_revision: int
-    first_time: str
+    first_time: str | None
     last_revision: int
-    last_time: str
-    """That of the last change, or of a later confirmation that there was none."""
+    last_time: str | None
+    """That of the last change, or of a later confirmation that there was none. Both times are null
+    if only the revisions can be restored."""
     snapshots: list[str]
     """The paths of those that were taken in it."""
     file_bytes: int

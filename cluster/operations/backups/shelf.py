@@ -27,7 +27,7 @@ from conclave.cluster.operations.changes.layout import (
     files_named,
     following,
 )
-from conclave.cluster.operations.destination.encryption import Identity
+from conclave.cluster.operations.destination.encryption import Identity, NoKey
 from conclave.cluster.operations.destination.interface import Destination
 from conclave.node.errors import ConfigError
 from conclave.node.storage.snapshot_copy import COPYING, NoCopy, plain_copy
@@ -106,9 +106,14 @@ class Shelf:
 
     def snapshot(self, backup: Backup, identity: Identity, directory: Path) -> SnapshotFile:
         """The checked content of a backup, in a file without a name in a directory."""
-        with self.destination.opened(backup.label.name) as file:
-            is_encrypted = bool(backup.file_sha256)
-            snapshot = unpacked(file, backup.path, identity if is_encrypted else None, directory)
+        key = identity if backup.file_sha256 else None
+        try:
+            with self.destination.opened(backup.label.name) as file:
+                snapshot = unpacked(file, backup.path, key, directory)
+        except NoKey:
+            if identity.path:  # a damaged header looks like that of another key
+                self.check_encrypted(backup)
+            raise
         if snapshot.digest != backup.label.sha256:
             raise ConfigError(f"{backup.path} is not the snapshot that its label describes")
         return snapshot

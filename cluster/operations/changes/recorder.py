@@ -165,7 +165,7 @@ class Recorder:
                     yield from self._follow(client)
             except ClientError as error:
                 self._failures += 1
-                self._seal()
+                self._seal(for_times=self._failures == 1)  # the cluster may never serve again
                 if str(error).endswith(REJECTED):  # each attempt costs the member a password hash
                     yield from self._await(lambda writer: writer.is_done)
                     raise

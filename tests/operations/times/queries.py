@@ -77,7 +77,7 @@ class Asker:
         if "error" in listed:
             self._shell.report(f"snapshot ls fails: {listed['error']['message']}")
             return
-        periods = listed["result"]["periods"]
+        periods = [each for each in listed["result"]["periods"] if each["first_time"]]
         for period in dice.choices(periods, k=count if periods else 0):
             ends = [
                 datetime.fromisoformat(period[f"{e}_time"]).timestamp() for e in ("first", "last")

@@ -106,6 +106,6 @@ def _note(row: ListedSnapshot) -> str:
     return f"kept: {row['kept']}" if row["kept"] else "" if row["quorum"] else "without a quorum"
 
 
-def _local(time: str, added: timedelta = timedelta()) -> str:
-    moment = parse_time(time)
+def _local(time: str | None, added: timedelta = timedelta()) -> str:
+    moment = parse_time(time) if time else None
     return (moment + added).astimezone().strftime("%Y-%m-%d %H:%M:%S") if moment else "-"

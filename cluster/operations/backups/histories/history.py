@@ -88,6 +88,11 @@ class History:
             yield Span(snapshot, chain, is_ahead or chain[-1:] == files[-1:])
 
 
+def began_ms_of(recording: str) -> int:
+    """The time in its name."""
+    return ms_of(recording.rsplit("-", 2)[1])
+
+
 def ms_of(time: str) -> int:
     """The time in a label; 0 = it is invalid."""
     with suppress(ValueError):

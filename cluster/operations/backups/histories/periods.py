@@ -7,11 +7,11 @@ previous file to its own are known, and by which setting of the clock.
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Sequence
-from itertools import pairwise
+from itertools import accumulate
 from typing import Final, NamedTuple
 
 from conclave.cluster.model.backup import Period
-from conclave.cluster.operations.backups.histories.history import History, Span, ms_of
+from conclave.cluster.operations.backups.histories.history import History, Span, began_ms_of, ms_of
 from conclave.cluster.operations.changes.layout import ChangeFile
 from conclave.cluster.operations.times.lookup import SAME_SKEW_S, time_text
 
@@ -38,17 +38,18 @@ def periods_of(history: History, damaged: Collection[str]) -> Iterator[Period]:
         spans, revision = [each for each in spans if each not in same], label.revision
         files = history.recordings.get(label.recording, [])
         stretches = _without(_stretches(span, files), _doubled(files))
-        if not stretches and span.last > revision:
-            stretches = [Stretch(span.files[-1].time_ms, span.files[-1].time_ms, span.last)]
+        is_timed = bool(stretches)
+        if not is_timed and span.last > revision:
+            stretches = [Stretch(0, 0, span.last)]
         for stretch in stretches:
             last = span.last if stretch is stretches[-1] else stretch.last_revision
             yield {
                 "cluster": label.cluster,
                 "history": history.id,
                 "first_revision": revision,
-                "first_time": time_text(stretch.first_ms / 1e3),
+                "first_time": time_text(stretch.first_ms / 1e3) if is_timed else None,
                 "last_revision": last,
-                "last_time": time_text(stretch.last_ms / 1e3),
+                "last_time": time_text(stretch.last_ms / 1e3) if is_timed else None,
                 "snapshots": [
                     e.snapshot.path for e in same if revision <= e.snapshot.label.revision <= last
                 ],
@@ -72,7 +73,9 @@ def _is_timed(file: ChangeFile, skew_ms: int) -> bool:
 
 def _stretches(span: Span, files: Sequence[ChangeFile]) -> list[Stretch]:
     found, skew_ms, is_open = list[Stretch](), last_skew_ms(files), False
-    began_ms = time_ms = ms_of(span.snapshot.label.time)
+    began_ms = ms_of(span.snapshot.label.time)
+    before = files[: files.index(span.files[0])] if span.files else []
+    time_ms = before[-1].time_ms if before else began_ms
     for file in span.files:
         if not _is_timed(file, skew_ms):
             is_open = False
@@ -85,13 +88,23 @@ def _stretches(span: Span, files: Sequence[ChangeFile]) -> list[Stretch]:
 
 
 def _doubled(files: Sequence[ChangeFile]) -> list[tuple[int, int]]:
-    """The times that the clock has shown with another setting."""
-    skew_ms = last_skew_ms(files)
-    return [
-        (before.time_ms - MARGIN_MS, file.time_ms + MARGIN_MS)
-        for before, file in pairwise(files)
-        if file.skew_ms is not None and not _is_timed(file, skew_ms)
-    ]
+    """The times that the clock has shown with another setting. A file without a skew may begin
+    with the setting before it, and end with the next one."""
+    found, latest_ms = list[tuple[int, int]](), last_skew_ms(files)
+    next_skews = [*accumulate(reversed(files), _skew_or, initial=latest_ms)][:0:-1]
+    skew_ms = next_skews[0] if files else latest_ms
+    first_ms = began_ms_of(files[0].recording) if files else 0
+    for file, next_ms in zip(files, next_skews, strict=True):
+        skew_ms = _skew_or(skew_ms, file)
+        last_ms = file.time_ms + skew_ms - next_ms
+        if abs(skew_ms - latest_ms) > SAME_SKEW_S * 1e3 and first_ms <= last_ms:
+            found.append((first_ms - MARGIN_MS, last_ms + MARGIN_MS))
+        first_ms = file.time_ms
+    return found
+
+
+def _skew_or(default_ms: int, file: ChangeFile) -> int:
+    return default_ms if file.skew_ms is None else file.skew_ms
 
 
 def _without(stretches: list[Stretch], holes: list[tuple[int, int]]) -> list[Stretch]:

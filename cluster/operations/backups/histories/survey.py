@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import pairwise
 from typing import Final
 
-from conclave.cluster.operations.backups.histories.history import History, ms_of
+from conclave.cluster.operations.backups.histories.history import History, began_ms_of, ms_of
 from conclave.cluster.operations.backups.histories.periods import last_skew_ms
 from conclave.cluster.operations.backups.histories.succession import Line
 from conclave.cluster.operations.backups.label import BACKUP_NAME, Backup
@@ -83,7 +83,7 @@ def _later_changes(shelf: Shelf, history: History, folders: Sequence[str]) -> st
     known = tuple(recording_prefix(each.label.cluster, each.label.writer) for each in shelf.backups)
     for name in sorted(set(filter(RECORDING.fullmatch, folders)) - named):
         if name.startswith(recording_prefix(label.cluster, label.writer)):
-            is_later = _began_ms(name) >= _began_ms(label.recording or name)
+            is_later = began_ms_of(name) >= began_ms_of(label.recording or name)
             since_ms = ms_of(label.time)
         else:
             is_later = name.rsplit("-", 3)[0] == label.cluster and not name.startswith(known)
@@ -93,10 +93,6 @@ def _later_changes(shelf: Shelf, history: History, folders: Sequence[str]) -> st
             folder = shelf.path_of(f"{FOLDER}/{name}")
             return f"{folder} has later changes, but no snapshot leads to them"
     return None
-
-
-def _began_ms(recording: str) -> int:
-    return ms_of(recording.rsplit("-", 2)[1])
 
 
 def lines_of(histories: Sequence[History], continues: Continues) -> list[Line]:
@@ -128,7 +124,7 @@ def look_up(
     near = {
         index
         for skew_ms in skews
-        for index in _near(files, _began_ms(recording), time_ms - latest_ms + skew_ms)
+        for index in _near(files, began_ms_of(recording), time_ms - latest_ms + skew_ms)
     }
     if not near:
         return None

@@ -215,6 +215,19 @@ def test_latest_is_refused_if_its_snapshot_is_damaged(schedule, harm):
     assert schedule.candidates() == [2]
 
 
+def test_encrypted_snapshot_with_a_damaged_header_is_not_one_of_another_key(schedule, tmp_path):
+    identity = pyrage.x25519.Identity.generate()
+    (key := tmp_path / "key.txt").write_text(str(identity))
+    schedule.encrypt_to = str(identity.to_public())
+    schedule.take(1)
+    with open(schedule.path(2), "r+b") as file:
+        file.seek(30)
+        file.write(b"damaged")
+
+    with pytest.raises(NotExact):
+        build(Wanted("latest", identity=str(key)), "c", schedule.data, schedule.data)
+
+
 def test_latest_does_not_guess_that_another_home_has_the_same_cluster(schedule, monkeypatch):
     schedule.take(3)
     schedule.wipe()

@@ -242,6 +242,12 @@ def test_period_leaves_out_unknown_times_but_not_their_revisions():
     assert periods(PRODUCTION, damaged=files_of(PRODUCTION)[1:2]) == [(1, 10, 1, 10)]
 
 
+def test_period_leaves_out_the_times_that_the_clock_has_shown_twice():
+    set_back = history("aaaaaa-1", 1, 10, 20, 50, skews=[0, None, -6000])
+
+    assert periods(set_back) == [(28, 50, 1, 50)]
+
+
 def test_period_has_only_times_of_the_present_setting_of_the_clock():
     stepped = history("aaaaaa-1", 1, 10, 20, 30, skews=[0, None, 5000])
 
