@@ -348,6 +348,9 @@ class BackupSchedule:
         if self._comparer is not None:
             self._comparer.note_suspects(outcome["suspects"])
         times.note(began_s, boot_clock.now_s(), is_confirmed=not outcome["doubt"])
+        report = self._changes.report
+        if outcome["outdated"] and (report is None or report["recording"] == outcome["outdated"]):
+            self._changes.end("the data was replaced")
         self._newest = newest = outcome["newest"]
         self._recording, self._revision = outcome["recording"], newest["revision"]
         self._saved_s = self._saved_s if outcome["doubt"] else max(self._saved_s, began_s)

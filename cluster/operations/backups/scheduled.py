@@ -84,6 +84,8 @@ class Outcome(TypedDict):
     newest: ListedSnapshot
     recording: str
     """As in the label of `newest`."""
+    outdated: str | None
+    """The present recording, if it is of an earlier history. Its recorder has not noticed that."""
     is_new: bool
     """False = the previous backup has all data."""
     confirmed: str | None
@@ -124,6 +126,7 @@ def take(choose: Choose, settings: Settings) -> Outcome:
     return {
         "newest": listed(newest),
         "recording": newest.label.recording,
+        "outdated": series.outdated,
         "is_new": is_new,
         "confirmed": confirmed,
         "doubt": member.doubt,
@@ -153,6 +156,8 @@ class _Series:
         self._writer = writer_id(data, self._record)
         self._recording = self._present_recording()
         self.restored = last_restore(data)
+        self.outdated: str | None = None
+        """As in `Outcome`."""
         self._shelf = Shelf(destination, damaged_paths(data, destination.location))
         self.found = self._shelf.backups
         """Of all clusters, the newest last."""
@@ -208,13 +213,17 @@ class _Series:
             origin = self._origin_of(snapshot)
         else:
             origin = Origin(continued.parent, continued.found)
+        history = continued.history if continued else sequence
+        earlier = (each.label.recording for each in self._own() if each.label.history != history)
+        if self._recording and self._recording in earlier:
+            self.outdated = self._recording
         label = Label(
             name=name,
             cluster=settings.cluster,
             home=home_id(),
             writer=self._writer,
             sequence=sequence,
-            history=continued.history if continued else sequence,
+            history=history,
             time=time,
             revision=summary.revision,
             compacted=lineage.compacted(snapshot),
@@ -222,7 +231,7 @@ class _Series:
             size_bytes=summary.size_bytes,
             sha256=summary.sha256,
             quorum=not doubt,
-            recording=self._recording,
+            recording="" if self.outdated else self._recording,
             before_compaction=settings.before_compaction,
             cluster_id=settings.cluster_id,
             parent=origin.parent,

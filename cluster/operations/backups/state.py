@@ -153,7 +153,7 @@ def _of_backups(reader: Reader, asked: Asked, keys_only: bool) -> State:
     plan, snapshot, replay = reader.read(asked, keys_only=keys_only)
     label, exact, moment = plan.span.snapshot.label, plan.exact, asked.moment
     doubt = replay.doubt
-    if moment and exact and (exact.time_s is None or ms_of(label.time) > moment.wall_s * 1e3):
+    if moment and exact and (exact.time_s is None or ms_of(label.time) > moment.wall_ms):
         doubt = doubt or Doubt("only a later snapshot has its leases and users", plan.revision)
     if doubt and not keys_only:
         what = f"the state of {moment}" if moment else f"revision {plan.revision}"

@@ -35,6 +35,11 @@ class Moment(NamedTuple):
     is_relative: bool = False
     """It was given as a duration, so the present setting of the clock is meant."""
 
+    @property
+    def wall_ms(self) -> int:
+        """As precise as a time that conclave prints."""
+        return round(self.wall_s * 1e3)
+
     def __str__(self) -> str:
         return time_text(self.wall_s)
 

@@ -197,7 +197,7 @@ class _Rule:
         def rank(span: Span) -> tuple[bool, bool, bool, int]:
             label = span.snapshot.label
             is_earlier = label.revision <= revision
-            is_in_time = moment is None or ms_of(label.time) <= moment.wall_s * 1e3
+            is_in_time = moment is None or ms_of(label.time) <= moment.wall_ms
             order = label.sequence if is_earlier and is_in_time else -label.sequence
             return is_earlier, is_in_time, label.recording == recording, order
 
@@ -208,7 +208,7 @@ class _Rule:
     # A time.
 
     def at_moment(self, moment: Moment) -> Plan:
-        what, time_ms = f"the state of {moment}", moment.wall_s * 1e3
+        what, time_ms = f"the state of {moment}", moment.wall_ms
         if all(each.began_ms > time_ms for line in self._own for each in line):
             self._own += ancestors_of(self._own, self._lines)  # such as those of a lost machine
         exact = {line: pair for line in self._own if (pair := self._exact_in(line))}

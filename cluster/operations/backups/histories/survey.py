@@ -119,7 +119,7 @@ def look_up(
 ) -> Exact | Unknown | None:
     """Find a moment in a recording; None = its names show that it does not have it."""
     files = history.recordings[recording]
-    time_ms, latest_ms = moment.wall_s * 1e3, last_skew_ms(files)
+    time_ms, latest_ms = moment.wall_ms, last_skew_ms(files)
     skews = {each.skew_ms for each in files if each.skew_ms is not None} | {latest_ms}
     near = {
         index

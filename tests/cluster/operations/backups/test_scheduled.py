@@ -14,8 +14,10 @@ from conclave.cluster.model.errors import BadRequest, ClusterError, Degraded, No
 from conclave.cluster.operations.backups import catalogue
 from conclave.cluster.operations.backups.histories.origin import note_restore
 from conclave.cluster.operations.backups.newest import NO_QUORUM, Newest
+from conclave.cluster.operations.backups.record import read_record, writer_id
 from conclave.cluster.operations.backups.scheduled import Settings, take
 from conclave.cluster.operations.backups.state import Wanted, build
+from conclave.cluster.operations.changes.bookmark import Bookmark, write_bookmark
 from conclave.progress import listening
 from tests.support.small_disk import leave_free, run_on_small_disk
 from tests.support.snapshots import snapshot_bytes
@@ -226,6 +228,23 @@ def test_encrypted_snapshot_with_a_damaged_header_is_not_one_of_another_key(sche
 
     with pytest.raises(NotExact):
         build(Wanted("latest", identity=str(key)), "c", schedule.data, schedule.data)
+
+
+def test_restore_that_the_recorder_has_not_noticed_keeps_the_earlier_changes(schedule):
+    schedule.take(1)
+    name = f"c-{writer_id(schedule.data, read_record(schedule.data))[:6]}-20270101T000000Z-000000"
+    place = {"location": str(schedule.directory), "encrypt_to": "", "cluster_id": 1}
+    write_bookmark(
+        schedule.data, Bookmark(recording=name, **place, revision=2, leases=0, users=(1, False))
+    )
+    schedule.take(2)
+    (folder := schedule.directory / "changes" / name).mkdir(parents=True)
+    (changes := folder / f"00000001-3-5-20270101T000001.000Z-n1-s0-{'0' * 16}.gz").touch()
+
+    outcomes = [schedule.take(keys, value=b"restored") for keys in (8, 9)]
+
+    assert changes.exists()
+    assert [(each["recording"], each["outdated"]) for each in outcomes] == [("", name)] * 2
 
 
 def test_latest_does_not_guess_that_another_home_has_the_same_cluster(schedule, monkeypatch):
