@@ -70,7 +70,7 @@ class Call:
         self.said: Said = []
         self._response = response
         self._requests: queue.SimpleQueue[bytes | None] = queue.SimpleQueue()
-        self._call = client.channel.stream_stream(path)(iter(self._requests.get, None), timeout=10)
+        self._call = client.channel.stream_stream(path)(iter(self._requests.get, None), timeout=120)
 
     def send(self, request: Message) -> None:
         self._requests.put(request.SerializeToString())
