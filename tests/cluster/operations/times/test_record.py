@@ -176,16 +176,22 @@ def test_covered_period_has_a_revision_for_each_time(steps):
     assert covers(reversed(entries), 100, end_s) == all(is_exact)
 
 
-STEPS = st.lists(st.tuples(st.sampled_from([0, 0, -9, -3, 3, 9]), st.booleans()), max_size=6)
+STEPS = st.lists(
+    st.tuples(st.sampled_from([0, 0, -9, -3, 3, 9]), st.booleans(), st.booleans()), max_size=4
+)
 
 
 @settings(max_examples=300, deadline=None)
-@given(STEPS, st.integers(-12, 40))
+@given(STEPS, st.integers(-12, 70))
 def test_revision_is_that_of_a_moment_at_which_the_clock_has_shown_the_time(steps, reading):
-    """The revision N is written at the second N. Each step lasts 4 s, with or without readings."""
+    """The revision N is written at the second N. A step may be in a gap, but each setting of the
+    clock has readings: no record can know the others."""
     machine, offsets = Machine(), dict.fromkeys(range(-40, 2), 0)
     machine.see(1)
-    for step_s, is_observed in [*steps, (0, True)]:
+    parts = []
+    for step_s, has_gap_before, has_gap_after in steps:
+        parts += [(0, not has_gap_before), (step_s, not has_gap_after), (0, True)]
+    for step_s, is_observed in parts:
         machine.wall_s += step_s
         for _ in range(4):
             second = len(offsets) - 40
