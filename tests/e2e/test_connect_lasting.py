@@ -159,6 +159,7 @@ def test_hint_for_a_corrupt_description_keeps_the_schedule(home, tmp_path):
         assert backups(home)["every_ms"] == 1_000
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("is_owner", [True, pytest.param(False, marks=LONG)])
 def test_attached_command_stays_through_a_second_connect(home, tmp_path, is_owner):
     with EtcdCluster(tmp_path, 1, FAST) as etcd:
@@ -259,6 +260,7 @@ def test_changed_password_is_reported_without_a_storm_of_logins(home, tmp_path):
         assert metric(home, "conclave_backup_failing") == [1]
 
 
+@pytest.mark.long
 def test_peer_certificate_is_watched_and_its_expiry_stops_a_restart(home, tmp_path):
     pki = ServerCertificates(tmp_path / "tls")
     signer, path = key_pem(pki.authority.key), tmp_path / "tls/peer.crt"

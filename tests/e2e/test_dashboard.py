@@ -188,6 +188,7 @@ def test_actions_are_reachable_on_a_phone_screen(browser: Browser, cluster: Live
     assert button["x"] + button["width"] <= 390
 
 
+@pytest.mark.long
 def test_stopped_cluster_says_how_to_start_it_and_returns(
     browser: Browser, fresh: Callable[..., LiveCluster]
 ) -> None:
@@ -217,6 +218,7 @@ def test_stopped_cluster_says_how_to_start_it_and_returns(
         guest.forgive_failed_requests()
 
 
+@pytest.mark.long
 def test_outage_keeps_its_time_after_a_start_and_a_transfer(
     browser: Browser, fresh: Callable[..., LiveCluster]
 ) -> None:
@@ -269,6 +271,7 @@ def test_disk_cpu_and_clock_are_slowed_and_healed_by_clicks(
     assert texts() == {"fsync 5ms", "clock -2s clock rate 0.9"}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("width", [1280, 390])
 def test_buttons_stay_under_the_pointer(browser: Browser, cluster: LiveCluster, width: int) -> None:
     with visit(browser, viewport={"width": width, "height": 900}) as guest:
@@ -292,6 +295,7 @@ def test_buttons_stay_under_the_pointer(browser: Browser, cluster: LiveCluster, 
         assert_unmoved()
 
 
+@pytest.mark.long
 def test_healthy_nodes_are_not_behind_under_load(page: Page, cluster: LiveCluster) -> None:
     """Nodes report at different moments, so their last reports differ."""
     seen: set[str] = set()
@@ -396,6 +400,7 @@ def test_replay_shows_the_votes_of_a_split_vote(page: Page, cluster: LiveCluster
     expect(nodes.nth(2)).to_have_text("n3candidate, term 8, voted for n3")
 
 
+@pytest.mark.long
 def test_replay_of_a_drill_without_an_election_shows_the_leader(
     page: Page, cluster: LiveCluster
 ) -> None:

@@ -176,6 +176,7 @@ def test_deletion_spares_a_value_that_changed_during_the_question(
     expect(button(page, "Overwrite it")).to_be_hidden()
 
 
+@pytest.mark.long
 def test_one_of_many_keys_is_in_view_and_found_by_a_part(page: Page, client: EtcdClient) -> None:
     names = [b"many/key-%05d" % number for number in range(MANY)]
     for first in range(0, MANY, 125):
@@ -198,6 +199,7 @@ def test_one_of_many_keys_is_in_view_and_found_by_a_part(page: Page, client: Etc
     expect(tree).to_contain_text("0 matches")
 
 
+@pytest.mark.long
 def test_limit_of_the_leases_is_shown(page: Page, client: EtcdClient) -> None:
     leases = [client.lease_grant(600) for _ in range(21)]
     page.get_by_role("link", name="Keys").click()
@@ -209,6 +211,7 @@ def test_limit_of_the_leases_is_shown(page: Page, client: EtcdClient) -> None:
         client.lease_revoke(lease)
 
 
+@pytest.mark.long
 def test_keys_without_a_quorum_show_the_reason(guest: Visit, cluster: LiveCluster) -> None:
     page, tree = guest.page, guest.page.locator("#tree")
     put(cluster, b"!seen", b"")
@@ -228,6 +231,7 @@ def test_keys_without_a_quorum_show_the_reason(guest: Visit, cluster: LiveCluste
     guest.forgive_failed_requests()
 
 
+@pytest.mark.long
 def test_value_that_is_too_large_shows_the_reason(guest: Visit) -> None:
     page = guest.page
     enter(page, "huge")
@@ -347,6 +351,7 @@ def test_prefix_is_watched_and_a_key_changed(page: Page, cluster: LiveCluster) -
     assert found.value == b"two"
 
 
+@pytest.mark.long
 def test_watch_of_a_prefix_leaves_a_leader_that_is_paused(page: Page, cluster: LiveCluster) -> None:
     leader = cluster.leader
     put(cluster, b"moving", b"zero")

@@ -98,7 +98,7 @@ def test_lost_disks_are_set_aside_and_the_hints_bring_the_data_back(fresh):
         assert keys(cluster) == {"paid"}
 
 
-@pytest.mark.first_in_ci
+@pytest.mark.long
 @BOTH_ENGINES
 def test_recovery_names_the_lost_disks_that_have_more_writes(fresh, engine):
     cluster = fresh(3, engine)
@@ -158,6 +158,7 @@ def test_service_may_use_the_budget_of_the_downtime(fresh, tmp_path):
     assert report["disasters"][0]["services"][0]["downtime_ms"] > 2_000, report["reasons"]
 
 
+@pytest.mark.long
 def test_recovery_in_python_is_a_step(fresh, tmp_path):
     report = run_drill(fresh(3), tmp_path / "careless.py", SCRIPT, "--allow-data-loss")
 

@@ -83,6 +83,7 @@ def test_cluster_of_a_run_needs_no_option(home):
     assert "temporary cluster" not in ran.stderr
 
 
+@pytest.mark.long
 def test_service_drills_leave_the_compaction_out_and_say_so(home):
     home.done("service", "add", "app", "--run", "sleep 600", "--probe", "true")
     try:
@@ -98,6 +99,7 @@ def test_service_drills_leave_the_compaction_out_and_say_so(home):
     assert (named.returncode, "add --allow-compaction" in named.stderr) == (Exit.USAGE, True)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "call", ["compact()", pytest.param("client.call('compact')", marks=pytest.mark.long)]
 )

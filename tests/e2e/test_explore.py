@@ -326,6 +326,7 @@ def test_crash_revokes_a_long_lease_of_the_dead_process(perform):
 # The command.
 
 
+@pytest.mark.long
 def test_program_that_exits_has_to_succeed_in_its_second_run(home):
     migration = f"if {PROGRAM} get:a; then {PROGRAM} get:b; else {PROGRAM} put:a put:b; fi"
     only = "--only=crash at app put a", "--only=crash at app put b"

@@ -59,6 +59,7 @@ def test_twin_that_returns_the_error_has_no_finding(explore):
     assert (code, sorted(outcomes(report))) == (0, ["injected-error"] * 4 + ["passed"] * 3)
 
 
+@pytest.mark.long
 def test_test_as_a_program_passes_but_its_failure_is_shown(explore):
     code, report = explore("--faults", "lost", "--", *SELL.split())
 

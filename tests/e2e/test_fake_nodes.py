@@ -330,6 +330,7 @@ def test_claim_with_the_old_annotation_binds_and_expands(space):
     assert volume["spec"]["capacity"] == larger
 
 
+@pytest.mark.long
 def test_aggregated_api_of_a_fake_pod_is_named_and_blocks_no_namespace(space):
     client, name = space.client, "v1.gauges.example.com"
     apis, events = (
@@ -371,6 +372,7 @@ class AggregatedApi(BaseHTTPRequestHandler):
         pass
 
 
+@pytest.mark.long
 def test_aggregated_api_can_trust_the_api_server(space):
     client, folder = space.client, space.plane.folder
     told = client.get(

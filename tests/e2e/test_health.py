@@ -311,6 +311,7 @@ def test_member_that_etcdctl_adds_to_a_real_etcd_counts(fresh: Callable[..., Liv
     await_reasons(cluster)
 
 
+@pytest.mark.long
 def test_learner_of_a_real_etcd_with_tls_is_healthy(fresh: Callable[..., LiveCluster]) -> None:
     """Its contact is checked over HTTP/1, as the metrics are read."""
     cluster = fresh(1, *ENGINES["etcd"], "--tls")
@@ -354,6 +355,7 @@ def late_links(health: HealthDocument) -> list[str | None]:
     return [reason.get("link") for reason in health["reasons"] if reason["code"] == "late"]
 
 
+@pytest.mark.long
 @on_every_engine
 @pytest.mark.quiet
 def test_heartbeat_limit_finds_the_slow_link_to_a_former_leader(
@@ -422,7 +424,7 @@ def test_each_alert_has_its_series_or_says_that_it_cannot_fire(healthy: LiveClus
     assert blind == {*off, *(limited if is_etcd else ())}
 
 
-@pytest.mark.first_in_ci
+@pytest.mark.long
 @pytest.mark.parametrize("engine", ENGINES)
 def test_expired_authority_fails_health_until_the_hint_is_followed(
     fresh: Callable[..., LiveCluster], engine: str
@@ -448,6 +450,7 @@ def test_expired_authority_fails_health_until_the_hint_is_followed(
     assert home.done("kv", "get", "key", "--print-value-only", *chosen) == "kept\n"
 
 
+@pytest.mark.long
 def test_heartbeat_limit_is_checked_before_the_first_rare_heartbeat(
     fresh: Callable[..., LiveCluster],
 ) -> None:

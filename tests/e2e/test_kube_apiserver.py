@@ -110,6 +110,7 @@ def test_deployment_makes_pods_scales_and_is_collected(plane: ControlPlane) -> N
     until(lambda: client.names(REPLICA_SETS) == [], "no replica set")
 
 
+@pytest.mark.long
 def test_namespace_is_emptied_and_deleted(plane: ControlPlane) -> None:
     client = plane.client
     client.create("/api/v1/namespaces", "short")

@@ -46,6 +46,7 @@ def v2_flags():
     return ["--enable-v2"] if b"--enable-v2" in usage.stdout + usage.stderr else []
 
 
+@pytest.mark.long
 @NEEDS_HOSTS
 def test_connected_cluster_with_a_learner_gets_no_entry(tmp_path):
     machines = Staging(tmp_path / "etcd", 2, learner=True, flags=v2_flags())

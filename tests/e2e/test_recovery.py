@@ -74,6 +74,7 @@ def test_stopped_cluster_keeps_its_old_stores_and_shuts_them_out(fresh, engine):
     assert keys(cluster) == {"old", "new"}
 
 
+@pytest.mark.long
 def test_commands_that_are_enough_are_named_and_nothing_changes(fresh):
     cluster = fresh(3)
     put(cluster, "k")
@@ -181,6 +182,7 @@ def test_store_is_read_up_to_its_first_corrupt_write(fresh):
     assert keys(cluster) == {"early" * 9_000}
 
 
+@pytest.mark.long
 def test_hint_leads_to_stores_that_have_lost_their_cluster_file(fresh):
     cluster = fresh(1)
     put(cluster, "k")
@@ -196,6 +198,7 @@ def test_hint_leads_to_stores_that_have_lost_their_cluster_file(fresh):
     assert keys(other) == {"k"}
 
 
+@pytest.mark.long
 def test_promoted_etcd_counts_as_a_voter(fresh):
     cluster = fresh(1, "--engine=etcd")
     cluster.client.add()

@@ -171,6 +171,7 @@ def test_file_without_a_checksum_needs_an_option(fresh, file):
     assert keys(cluster) == {"k2"}
 
 
+@pytest.mark.long
 def test_database_that_etcdutl_has_checked_needs_no_option(fresh, file):
     cluster, restored = fresh(1), file.with_name("restored")
     file.write_bytes(snapshot_bytes([b"v"]))
@@ -184,6 +185,7 @@ def test_database_that_etcdutl_has_checked_needs_no_option(fresh, file):
     assert "add --skip-hash-check" in refused.stderr
 
 
+@pytest.mark.long
 def test_doctor_lists_the_data_that_was_set_aside(fresh):
     cluster = fresh(3)
     put(cluster, "k")
@@ -216,6 +218,7 @@ def test_store_from_before_a_restore_cannot_return_alone(fresh, file):
     assert keys(cluster) == set()
 
 
+@pytest.mark.long
 def test_saved_state_outlasts_a_restore(fresh, file):
     cluster = fresh(3)
     document(cluster, "snapshot", "save", file)
@@ -231,6 +234,7 @@ def test_saved_state_outlasts_a_restore(fresh, file):
     cluster.assert_equal_contents()
 
 
+@pytest.mark.long
 def test_each_of_two_restores_names_the_data_that_it_has_replaced(fresh, file):
     cluster = fresh(1)
     files = [file, file.with_name("other.db")]
@@ -245,6 +249,7 @@ def test_each_of_two_restores_names_the_data_that_it_has_replaced(fresh, file):
     assert [result["keys"] for result in results] == [1, 2]
 
 
+@pytest.mark.long
 @BOTH_ENGINES
 def test_restore_warns_beforehand_of_authentication_and_quota(fresh, file, engine):
     cluster = fresh(1, engine, "--quota-backend-bytes=1MiB", "--bcrypt-cost=4")
@@ -302,6 +307,7 @@ def test_supervisor_restores_what_only_the_caller_can_open(fresh, file):
     assert not list(cluster.data.glob("saved/.scratch-*"))
 
 
+@pytest.mark.long
 def test_restore_names_the_old_data_if_the_start_fails(fresh, file):
     cluster = fresh(1)
     put(cluster, "old")

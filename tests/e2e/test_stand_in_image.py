@@ -168,6 +168,7 @@ def test_program_writes_only_to_its_own_files(run, tmp_path, home):
     assert not [each for each in private + real if (tmp_path / each).exists()]
 
 
+@pytest.mark.long
 def test_script_runs_as_in_a_container(run, tmp_path):
     (tmp_path / "start.sh").write_text(
         "echo first; echo second > /dev/stderr; echo hidden > /dev/null\n"
@@ -184,6 +185,7 @@ def test_script_runs_as_in_a_container(run, tmp_path):
     assert lines == ["first", "second", "755", "alone"]
 
 
+@pytest.mark.long
 def test_claim_outlives_the_pod_and_other_files_do_not(run):
     script = """
     for round in 1 2; do
@@ -220,6 +222,7 @@ def test_exits_decide_the_status_and_the_manifests_command_never_runs(run):
     assert lines == ["Failed 3", "Succeeded 0", "Running ", "started with ['exit', '4']"]
 
 
+@pytest.mark.long
 def test_probes_decide_readiness_and_restarts(run):
     often = {"periodSeconds": 1, "failureThreshold": 1}
     probes = {
@@ -248,7 +251,7 @@ def test_probes_decide_readiness_and_restarts(run):
     ]
 
 
-@pytest.mark.first_in_ci
+@pytest.mark.long
 @pytest.mark.parametrize(("word", "code"), [("graceful", "5"), ("stubborn", "137")])
 def test_deletion_sends_sigterm_and_then_sigkill(run, word, code):
     held = pod(word, word, ports=[WEB])
@@ -334,6 +337,7 @@ def test_programs_do_not_outlive_a_killed_command(home, run, tmp_path):
     until(lambda: not programs(), "the end of the program")
 
 
+@pytest.mark.long
 def test_missing_program_is_named_before_anything_starts(home):
     result = home("run", "--image", "app=no-such-program", "true")
 

@@ -123,7 +123,7 @@ def test_volume_in_the_project_hides_the_users_files(project, others):
     assert f"an empty directory replaces the hostPath volume at {cache}" in result.stderr
 
 
-@pytest.mark.first_in_ci
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("path", "source", "within", "reason"),
     [
@@ -181,6 +181,7 @@ def test_home_of_the_manifest_is_not_a_real_directory(project, within, is_projec
     assert project.kept.exists()
 
 
+@pytest.mark.long
 def test_proxy_of_the_shell_is_out_of_reach(project):
     requests = []
 
@@ -202,6 +203,7 @@ def test_proxy_of_the_shell_is_out_of_reach(project):
     assert "Connection refused" in result.stderr
 
 
+@pytest.mark.long
 def test_program_listens_on_443_and_reaches_the_api_server_there(project):
     (project.directory / "op.py").write_text(
         "import socket, subprocess\n"
@@ -243,7 +245,7 @@ def test_fields_of_the_pod_act_or_get_a_note(project):
     assert project.kept.exists()
 
 
-@pytest.mark.first_in_ci
+@pytest.mark.long
 @pytest.mark.parametrize("within", [AS_USER, NO_NAMESPACES])
 def test_working_directory_may_be_a_volume(project, within):
     result = project.run(workload({"/data": FILES}, workingDir="/data"), "ls", within=within)
@@ -284,7 +286,7 @@ def test_error_of_a_start_has_no_secret(project):
     assert "CONCLAVE_ENDPOINTS" not in result.stderr
 
 
-@pytest.mark.first_in_ci
+@pytest.mark.long
 @pytest.mark.parametrize(("kind", "suffix"), [("StatefulSet", "0"), ("DaemonSet", "local-1")])
 def test_other_workloads_have_their_pods(project, kind, suffix):
     node = {"name": "NODE", "valueFrom": {"fieldRef": {"fieldPath": "spec.nodeName"}}}
@@ -321,6 +323,7 @@ def test_error_names_the_init_container_and_its_volume(project, with_init_contai
     assert "init container packages does not fill the volume v0" in result.stderr.split("hint")[-1]
 
 
+@pytest.mark.long
 def test_user_supplies_the_files_of_an_init_container(project, with_init_container):
     files = "--file", "/packages=cache", "--file", "/etc/op.conf=cache/keep"
     script = "cat /packages/keep /etc/op.conf; rm /packages/keep; echo other > /etc/op.conf"
@@ -332,6 +335,7 @@ def test_user_supplies_the_files_of_an_init_container(project, with_init_contain
     assert project.kept.read_text() == "mine"
 
 
+@pytest.mark.long
 def test_ignored_hangup_is_inherited(project):
     result = project.run(workload(), "grep SigIgn /proc/$$/status", within=("nohup",))
 

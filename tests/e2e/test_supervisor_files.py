@@ -32,6 +32,7 @@ def restart_with(cluster: LiveCluster, name: str, content: bytes | None) -> tupl
     return ran.returncode, ran.stderr
 
 
+@pytest.mark.long
 def test_damaged_file_is_named_and_nothing_starts(shared: LiveCluster) -> None:
     before = shared.contents("n1")
     shared.down()

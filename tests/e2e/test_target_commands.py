@@ -35,6 +35,7 @@ def operator(staging: Staging, tmp_path: Path) -> Iterator[Operator]:
         yield made
 
 
+@pytest.mark.long
 def test_failed_command_is_named_with_its_output(operator: Operator) -> None:
     target = operator.every_member("kill", "echo no permission; exit 4")
 
@@ -115,6 +116,7 @@ def test_leader_that_moves_before_it_is_killed_is_noticed(
     assert f"{leader} was no longer the leader" in ended.reasons
 
 
+@pytest.mark.long
 def test_check_finds_each_program_also_behind_sudo(operator: Operator, staging: Staging) -> None:
     inner = {action: f"sudo -n {staging.service('c')} {action}" for action in ACTIONS}
     target = staging.target(

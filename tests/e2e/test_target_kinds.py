@@ -108,6 +108,7 @@ for number in range(100):
     )
 
 
+@pytest.mark.long
 def test_alarm_ends_a_drill_and_is_named(operator: Operator, small: Staging) -> None:
     """A write of another client does not fit into the database."""
     begun = operator.home.directory / "begun"

@@ -119,6 +119,7 @@ def test_python_drill_gets_through_no_door(operator: Operator, staging: Staging)
     assert ended.faults == ["pause"]
 
 
+@pytest.mark.long
 def test_refusal_aborts_a_python_drill(operator: Operator) -> None:
     ended = operator.run(operator.script("cluster.clear()"))
 
@@ -155,6 +156,7 @@ def test_flag_allows_a_compaction(staging: Staging, tmp_path: Path) -> None:
         keys_of(staging, old)
 
 
+@pytest.mark.long
 def test_plan_shows_all_that_may_happen(operator: Operator) -> None:
     always = [{"defrag": "b"}, "compact", {"exec": "./tidy-up"}, {"expect": "./is-tidy"}]
 

@@ -104,6 +104,7 @@ def test_supervisor_leaves_the_name_to_the_one_that_took_it_after_a_sweep(
     home.done("down")
 
 
+@pytest.mark.long
 def test_data_directory_may_have_a_long_path_and_any_name(home: ConclaveHome) -> None:
     """A socket path has at most 107 bytes, and members need paths in UTF-8."""
     name = os.fsdecode(b"lat\xfcn-" + b"long-" * 30)
@@ -225,6 +226,7 @@ def test_restore_of_the_old_copy_goes_back_with_a_bump(home: ConclaveHome) -> No
     assert served(home) == "kept"
 
 
+@pytest.mark.long
 def test_new_directory_names_the_previous_one(home: ConclaveHome) -> None:
     first = stopped_with_a_key(home, "--data", "first")
 
@@ -262,6 +264,7 @@ def test_missing_directory_does_not_become_a_new_cluster(home: ConclaveHome) -> 
     assert home.done("kv", "get", "key") == "key\nkept\n"
 
 
+@pytest.mark.long
 def test_deleted_directory_becomes_a_new_cluster_on_request(home: ConclaveHome) -> None:
     shutil.rmtree(stopped_with_a_key(home, "--data", "build/etcd").parent)
     shutil.rmtree(stopped_with_a_key(home, "--data", "build/etcd"))
@@ -323,6 +326,7 @@ def test_lost_stores_are_noticed_without_the_record_of_started_nodes(home: Concl
     assert "if the disks of n1 n2 are only unmounted" in home("recover", "--dry-run").stderr
 
 
+@pytest.mark.long
 def test_start_warns_if_it_leaves_a_cluster_behind(home: ConclaveHome) -> None:
     directory = stopped_with_a_key(home, "--data", "old")
     moved = directory.rename(directory.with_name("moved"))
@@ -339,6 +343,7 @@ def test_start_warns_if_it_leaves_a_cluster_behind(home: ConclaveHome) -> None:
     assert "had the data of cluster 'default'" in renamed.stderr
 
 
+@pytest.mark.long
 def test_hints_name_the_cluster_if_another_one_would_be_chosen(home: ConclaveHome) -> None:
     directory = stopped_with_a_key(home, nodes=2)
     shutil.rmtree(directory / "n1")
