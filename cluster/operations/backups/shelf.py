@@ -47,7 +47,7 @@ class Shelf:
         self.destination = destination
         self._damaged = damaged
         self._changes: dict[str, list[ChangeFile]] = {}
-        self._renamed: dict[str, list[str]] = {}
+        self._renamed: dict[str, dict[str, int]] = {}
         try:
             self.sizes, self.exists = destination.sizes(), True
         except FileNotFoundError:
@@ -79,16 +79,17 @@ class Shelf:
     def changes(self, recording: str, *, again: bool = False) -> list[ChangeFile]:
         """All files of a recording, in order. They are listed once, unless `again`."""
         if recording and (again or recording not in self._changes):
-            self._changes[recording], self._renamed[recording] = [], []
+            self._changes[recording], self._renamed[recording] = [], {}
             with suppress(FileNotFoundError):
                 sizes = self.destination.sizes(f"{FOLDER}/{recording}")
                 self._changes[recording] = files_named(recording, sizes)
-                others = (name for name in sorted(sizes) if not NAME.fullmatch(name))
-                self._renamed[recording] = [name for name in others if STEM.match(name)]
+                stems = (STEM.search(name) for name in sorted(sizes) if not NAME.fullmatch(name))
+                self._renamed[recording] = {e.string: int(e["number"]) for e in stems if e}
         return self._changes.get(recording, [])
 
-    def renamed(self, recording: str) -> list[str]:
-        """The names in its folder that only begin like those of changes, as in a partial copy."""
+    def renamed(self, recording: str) -> dict[str, int]:
+        """The names in its folder that only contain those of changes, as in a partial copy. Each
+        has the number of that file."""
         self.changes(recording)
         return self._renamed[recording]
 

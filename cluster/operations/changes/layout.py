@@ -30,7 +30,7 @@ NAME: Final = re.compile(
     r"(-n(?P<batches>[1-9]\d*)-s(x|(?P<skew>0|-?[1-9]\d*)))?"
     r"-(?P<checksum>[0-9a-f]{16})\.gz(?P<age>\.age)?"
 )
-STEM: Final = re.compile(r"\d+-\d+-\d+-\d{8}T\d{6}")
+STEM: Final = re.compile(r"(?P<number>\d+)-\d+-\d+-\d{8}T\d{6}")
 """The beginning of such a name."""
 AUTH_BUCKETS: Final = (b"auth", b"authRoles", b"authUsers")
 MARK_MS: Final = 50

@@ -25,7 +25,7 @@ from conclave.cluster.operations.backups.histories.succession import (
     is_new_after,
     was_rehearsal,
 )
-from conclave.cluster.operations.backups.shortfall import Shortfall
+from conclave.cluster.operations.backups.shortfall import EMPTY, Shortfall
 from conclave.cluster.operations.times.lookup import Exact, Moment, Nearby, Unknown, time_text
 
 
@@ -56,6 +56,17 @@ class Holdings:
 
     def spans(self, line: Line) -> list[tuple[History, Span]]:
         return [(each, span) for each in line for span in each.spans(self.damaged)]
+
+    def continued(self) -> History | None:
+        """The history that `shortfall` is about: the last one of its writer."""
+        writer = self.shortfall and self.shortfall.writer
+        written = (each for line in self.lines for each in line if each.label.writer == writer)
+        return max(written, key=lambda each: each.label.history, default=None)
+
+    def reached(self, line: Line) -> int:
+        """The highest revision that its cluster is known to have had, saved or not."""
+        known = self.shortfall.revision if self.shortfall and self.continued() in line else 0
+        return max(line[0].last_revision, known)
 
 
 class Plan(NamedTuple):
@@ -119,10 +130,20 @@ class _Rule:
     def _has_ended(self, line: Line, others: Sequence[Line]) -> bool:
         return has_ended(line, others, self._holdings.lines)
 
+    def _has_data(self, line: Line) -> bool:
+        """The first backup after a wipe is empty, and competes with no other until it is known that
+        the cluster has gone on."""
+        return self._holdings.reached(line) > EMPTY or line[0].cut_off is not None
+
+    def _has_had(self, line: Line, revision: int) -> bool:
+        """Whether a revision is, or would be, in its files."""
+        firsts = (max(each.label.compacted, 1) for history in line for each in history.snapshots)
+        return min(firsts) <= revision <= self._holdings.reached(line)
+
     # The newest state.
 
     def current(self) -> Line:
-        used = [line for line in self._lines if _has_data(line)] or self._own[-1:]
+        used = [line for line in self._lines if self._has_data(line)] or self._own[-1:]
         own = [line for line in used if line in self._own]
         tips = [line for line in own if not self._has_ended(line, self._successors(line, own))]
         # A cluster of another machine may be the lost one that this machine should replace.
@@ -133,6 +154,8 @@ class _Rule:
         why = "they have several histories, which have not simply followed each other"
         if not tips:
             why = "those with keys are of another machine or user"
+        elif lack := self._unsaved(tips[-1]) or tips[-1][0].cut_off:
+            why += f", and the last one is incomplete: {lack}"
         candidates = (self._furthest(line) for line in [*lost, *tips] or self._lines)
         raise self._refusal("the newest state", why, candidates)
 
@@ -162,11 +185,8 @@ class _Rule:
         """What the data directory knows about the last history of its writer."""
         if (known := self._holdings.shortfall) is None:
             return None
-        written = (
-            e for each in self._holdings.lines for e in each if e.label.writer == known.writer
-        )
-        last = max(written, key=lambda each: each.label.history, default=None)
-        if last is None and known.writer == self._asked.writer and known.revision > 1:
+        last = self._holdings.continued()
+        if last is None and known.writer == self._asked.writer and known.revision > EMPTY:
             return f"the cluster has reached revision {known.revision}, but has no snapshot there"
         return known.lack(line[0].last_revision) if last in line else None
 
@@ -175,9 +195,10 @@ class _Rule:
     def at_revision(self, revision: int) -> Plan:
         what = f"revision {revision}"
         lines = self._own or self._lines
-        having = [line for line in lines if _has_had(line, revision)]
-        having = having or [e for e in ancestors_of(lines, self._lines) if _has_had(e, revision)]
-        having = [line for line in having if _has_data(line)] or having[-1:]
+        having = [line for line in lines if self._has_had(line, revision)]
+        ancestors = ancestors_of(lines, self._lines)
+        having = having or [line for line in ancestors if self._has_had(line, revision)]
+        having = [line for line in having if self._has_data(line)] or having[-1:]
         plans = [plan for line in having if (plan := self._plan(line, revision))]
         if len(having) == len(plans) == 1 and self._own:
             return plans[0]
@@ -212,12 +233,12 @@ class _Rule:
         if all(each.began_ms > time_ms for line in self._own for each in line):
             self._own += ancestors_of(self._own, self._lines)  # such as those of a lost machine
         exact = {line: pair for line in self._own if (pair := self._exact_in(line))}
-        exact = {line: exact[line] for line in exact if _has_data(line)} or exact
+        exact = {line: exact[line] for line in exact if self._has_data(line)} or exact
         homes = {each.label.home for line in exact for each in line}
         rivals = [
             line
             for line in self._own
-            if line not in exact and _has_data(line) and self._may_have(line, time_ms)
+            if line not in exact and self._has_data(line) and self._may_have(line, time_ms)
             if homes.isdisjoint(each.label.home for each in line)
             if not any(was_rehearsal(line, each, self._lines, time_ms) for each in exact)
         ]
@@ -261,10 +282,10 @@ class _Rule:
     def _near(self, time_ms: float, rivals: list[Line]) -> list[Line]:
         """The lines before and after a time that has no state."""
         lines = self._own or self._lines
-        lines = [line for line in lines if _has_data(line)] or lines
+        lines = [line for line in lines if self._has_data(line)] or lines
         within = [e for e in self._lines if any(_is_within(found) for _, found in self._lookups(e))]
         before = [line for line in lines if line[0].began_ms <= time_ms]
-        after = [line for line in lines if line not in before]
+        after = [line for line in self._lines if line in lines and line not in before]
         if any(line in lines for line in within):
             return [*dict.fromkeys([*within, *rivals])]
         return [*within, *(rivals or before[-1:]), *after[:1]]
@@ -334,17 +355,6 @@ class _Rule:
         if not found:
             error.hint = f"conclave snapshot verify {quote(self._holdings.location)}"
         return error
-
-
-def _has_data(line: Line) -> bool:
-    """The first backup after a wipe is empty, and competes with no other."""
-    return line[0].last_revision > 1
-
-
-def _has_had(line: Line, revision: int) -> bool:
-    """Whether a revision is, or would be, in its files."""
-    firsts = (max(each.label.compacted, 1) for history in line for each in history.snapshots)
-    return min(firsts) <= revision <= line[0].last_revision
 
 
 def _has_last_recording(history: History, span: Span) -> bool:

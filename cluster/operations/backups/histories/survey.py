@@ -54,8 +54,8 @@ def missing_end(shelf: Shelf, history: History) -> str | None:
         shelf.path_of(f"{FOLDER}/{label.recording}"),
         history.recordings[label.recording],
     )
-    for name in shelf.renamed(label.recording):
-        if not files or int(name.partition("-")[0]) > files[-1].number:
+    for name, number in shelf.renamed(label.recording).items():
+        if not files or number > files[-1].number:
             return f"{folder}/{name} has later changes, but it was renamed or unpacked"
     # Since 0.12.0, whose labels have that ID, each recording begins with a file.
     return (

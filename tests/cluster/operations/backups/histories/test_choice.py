@@ -143,6 +143,18 @@ def test_new_cluster_after_a_loss_competes_once_it_has_writes(home):
     assert result(PRODUCTION, history("bbbbbb-2", 1, home=home)) == ("aaaaaa-1", 30)
 
 
+def test_new_cluster_with_an_empty_snapshot_competes_if_it_is_known_to_have_had_writes():
+    new, known = history("bbbbbb-2", 1, after=[PRODUCTION]), Shortfall(None, 5, "bbbbbb")
+    both = [("aaaaaa-1", 30), ("bbbbbb-2", 1)]
+
+    assert result(PRODUCTION, new, shortfall=known, home="here", writer="bbbbbb") == both
+    assert result(PRODUCTION, new, shortfall=known, revision=4) == [("aaaaaa-1", 4), both[1]]
+    assert result(PRODUCTION, new, shortfall=known, revision=6) == ("aaaaaa-1", 6)
+    assert result(PRODUCTION, new, shortfall=known._replace(revision=1)) == both[0]
+    new.cut_off = "no snapshot leads to its later changes"
+    assert result(PRODUCTION, new) == both
+
+
 def test_restore_settles_the_choice_between_histories():
     new = history("bbbbbb-2", 1, 3, after=[PRODUCTION])
     restored = history("bbbbbb-3", 100, parent="aaaaaa-1", after=[PRODUCTION, new])
@@ -172,6 +184,13 @@ def test_latest_reaches_into_the_history_of_the_lost_machine():
 
     assert result(PRODUCTION, restored, home="there", **at) == ("aaaaaa-1", 25)
     assert result(PRODUCTION, restored, home="there", revision=25) == ("aaaaaa-1", 25)
+
+
+def test_time_before_all_backups_has_the_oldest_state_as_its_candidate():
+    parent = history("aaaaaa-1", 10, 20)
+    restored = history("bbbbbb-2", 100, home="there", parent="aaaaaa-1", after=[parent])
+
+    assert result(parent, restored, home="there", moment=Moment(5)) == [("aaaaaa-1", 10)]
 
 
 def test_latest_offers_the_time_that_an_unrelated_machine_has():
