@@ -51,6 +51,7 @@ _OF_SECURITY: Final = frozenset(flag.name for flag in SECTIONS["Security"])
 _NOT_SETTINGS: Final = frozenset({"help", "h", *(flag.name for flag in SECTIONS["Program"])})
 _NO_DEFAULT_IF_EMPTY: Final = ("name", "initial-cluster", "initial-cluster-token")
 """They identify the member. With their defaults, it could found another cluster."""
+_LISTS: Final = ("log-outputs", "cipher-suites")
 _NUMBERS: Final = (ValueType.COUNT, ValueType.NUMBER, ValueType.SPAN)
 _EXPONENT: Final = re.compile(r"\d{1,20}(\.\d*)?[eE]\+?\d{1,2}")
 _LETTERS: Final = {"y": True, "Y": True, "n": False, "N": False}
@@ -86,6 +87,8 @@ def words_of(
     for name, value in _flags(document, path, guards_access):
         if name in _NOT_SETTINGS or (value == "" and _has_default_if_empty(name)):
             continue
+        if not guards_access and name in _LISTS and not isinstance(value, list):
+            raise Refused(f"{path}: {name} must be a list")
         text = _text(name, value)
         if guards_access and name in RESTRICTIONS:
             _check_restriction(name, value, path, differs=texts.get(name, text) != text)

@@ -20,9 +20,9 @@ import sys
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 
+from conclave.node.flags.values import LEVELS
 from conclave.node.metrics.event_log import EVENT_NOTES, QUIET_NOTES
 from conclave.node.raft.ready import Note
-from conclave.tools.etcd.settings import LEVELS
 
 STDERR = 2
 STDOUT = 1

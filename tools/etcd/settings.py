@@ -21,6 +21,7 @@ from conclave.node.flags.flag import ParsedFlags
 from conclave.node.flags.flag_table import FLAGS
 from conclave.node.flags.restrictions import CLIENT_RULES, OF_CLIENTS, require_unset
 from conclave.node.flags.url import Url, read_members, texts
+from conclave.node.flags.values import check_bound, check_timeouts, log_level, one_of
 from conclave.node.options.settings import LOOPBACK, SETTINGS, flag_of, items_of
 from conclave.node.options.token_option import parse as parse_token_option
 from conclave.tools.etcd.peer_settings import peer_files
@@ -31,9 +32,7 @@ from conclave.transport.tls.peer_files import PeerFiles
 
 TICK_MS_MAX = 10
 """Longest Raft tick: short enough for any timeout, and cheap."""
-ELECTION_MS_MAX = 50_000
 NEVER_MS = 365 * 24 * 3_600_000
-LEVELS = ("debug", "info", "warn", "error", "dpanic", "panic", "fatal")
 LOG_FORMATS = ("json", "console")
 DEFAULT_NAME = "default"
 
@@ -94,8 +93,8 @@ def build_settings(parsed: ParsedFlags, *, peers_on_network: bool = False) -> Se
             raise Refused(f"--{flag} is empty", "give it a URL, or remove it")
     client_urls = _client_urls(parsed)
     peers = parsed.urls("listen-peer-urls")
-    _check_bound(peers)
-    _check_bound(client_urls)
+    check_bound(peers)
+    check_bound(client_urls)
     _check_hosts("initial-advertise-peer-urls", parsed.urls("initial-advertise-peer-urls"))
     advertised_urls = _advertised_urls(parsed)
     if both := _fixed_addresses(peers) & _fixed_addresses(client_urls):
@@ -130,8 +129,8 @@ def build_settings(parsed: ParsedFlags, *, peers_on_network: bool = False) -> Se
         limits=_limits(parsed),
         tls=tls,
         generated_certs=generated_certs,
-        log_level=_log_level(parsed.text("log-level")),
-        log_format=_one_of("log-format", parsed.text("log-format") or "json", LOG_FORMATS),
+        log_level=log_level(parsed.text("log-level")),
+        log_format=one_of("log-format", parsed.text("log-format") or "json", LOG_FORMATS),
         log_outputs=_log_outputs(parsed),
         wal_directory=Path(parsed.text("wal-dir")) if parsed.text("wal-dir") else None,
         force_new_cluster=parsed.switch("force-new-cluster"),
@@ -196,20 +195,7 @@ def _announces_chosen_port(parsed: ParsedFlags) -> bool:
 
 
 def _ticks(heartbeat_ms: int, election_ms: int) -> Ticks:
-    if not heartbeat_ms:
-        raise Refused("--heartbeat-interval must be >0 (set to 0ms)")
-    if not election_ms:
-        raise Refused("--election-timeout must be >0 (set to 0ms)")
-    if 5 * heartbeat_ms > election_ms:
-        raise Refused(
-            f"--election-timeout[{election_ms}ms] should be at least as 5 times as "
-            f"--heartbeat-interval[{heartbeat_ms}ms]"
-        )
-    if election_ms > ELECTION_MS_MAX:
-        raise Refused(
-            f"--election-timeout[{election_ms}ms] is too long, and should be set less than "
-            f"{ELECTION_MS_MAX}ms"
-        )
+    check_timeouts(heartbeat_ms, election_ms)
     tick_ms = min(TICK_MS_MAX, heartbeat_ms)
     return Ticks(
         tick_ms=tick_ms,
@@ -227,7 +213,7 @@ def _limits(parsed: ParsedFlags) -> Limits:
             continue
         value: Any = parsed.values[flag]
         if setting.choices:
-            _one_of(flag, value, setting.choices)
+            one_of(flag, value, setting.choices)
         if isinstance(value, float):
             value = round(value * 1_000)
         if name in CONVERTERS:
@@ -299,24 +285,12 @@ CONVERTERS: Mapping[str, Callable[[Any], Any]] = {
 """Settings for which a flag of etcd needs a check, has another unit, or gives 0 another meaning."""
 
 
-def _log_level(text: str) -> str:
-    """Source: go.uber.org/zap zapcore/level.go (UnmarshalText)."""
-    level = text.lower() or "info"
-    return _one_of("log-level", "warn" if level == "warning" else level, LEVELS)
-
-
 def _log_outputs(parsed: ParsedFlags) -> tuple[str, ...]:
-    _one_of("logger", parsed.text("logger"), ("zap", "capnslog"))
+    one_of("logger", parsed.text("logger"), ("zap", "capnslog"))
     outputs = tuple(dict.fromkeys(filter(None, parsed.text("log-outputs").split(","))))
     if "default" in outputs and len(outputs) > 1:
         raise Refused('multi logoutput for "default" is not supported yet')
     return outputs or ("default",)
-
-
-def _check_bound(urls: Sequence[Url]) -> None:
-    for url in urls:
-        if not url.bindable:
-            raise Refused(f"expected IP in URL for binding ({url.text})")
 
 
 def _check_hosts(flag: str, urls: Sequence[Url]) -> None:
@@ -402,7 +376,7 @@ def _versions_and_ciphers(parsed: ParsedFlags) -> tuple[Version, Version, tuple[
 def _metrics_urls(parsed: ParsedFlags, tls: ServerFiles | None) -> tuple[Url, ...]:
     """Return the URLs for metrics. They may use TLS with the certificate for clients."""
     urls = parsed.urls("listen-metrics-urls")
-    _check_bound(urls)
+    check_bound(urls)
     for url in urls:
         if url.secure and tls is None:
             raise Refused(
@@ -411,9 +385,3 @@ def _metrics_urls(parsed: ParsedFlags, tls: ServerFiles | None) -> tuple[Url, ..
                 "set both flags, and use https:// in --listen-client-urls",
             )
     return urls
-
-
-def _one_of(flag: str, value: str, choices: Sequence[str]) -> str:
-    if value not in choices:
-        raise Refused(f'--{flag} "{value}" is not one of {", ".join(choices)}')
-    return value

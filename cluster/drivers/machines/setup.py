@@ -20,7 +20,7 @@ from conclave.cluster.engine.external.machine import Machine
 from conclave.cluster.engine.stores.etcd_log import ids_in
 from conclave.node.flags.errors import Refused, UsageError
 from conclave.node.flags.flag import ParsedFlags
-from conclave.node.flags.of_etcd import config_file_of, flags_in, flags_of
+from conclave.node.flags.of_etcd import check_values, config_file_of, flags_in, flags_of
 
 TLS_PREFIXES: Final = {"listen-client-urls": "", "listen-peer-urls": "peer-"}
 TLS_FILES: Final = ("cert-file", "key-file", "trusted-ca-file")
@@ -177,6 +177,10 @@ def _with_paths(setup: Setup, launch: Launch, flags: ParsedFlags, origin: str) -
     stray = next((path for path in beside if "$" not in path), None)
     if stray and setup.is_declared and launch.mounts and setup.questions.directory:
         setup = replace(setup, defect=f"its directory {stray} is on no volume of its machine")
+    try:
+        check_values(flags)
+    except Refused as error:
+        setup = _refused(setup, error)
     return replace(
         setup,
         questions=questions,

@@ -83,7 +83,7 @@ def static_pod(*command, **more):
 
 
 DATA, INSIDE, FORCED = "--data-dir=HERE/data", "--data-dir=/host/data", "--force-new-cluster"
-TLS = "--listen-peer-urls=https://a:2380 --peer-cert-file=HERE/peer.crt"
+TLS = "--listen-peer-urls=https://192.0.2.1:2380 --peer-cert-file=HERE/peer.crt"
 
 
 @pytest.mark.parametrize(
@@ -101,6 +101,13 @@ TLS = "--listen-peer-urls=https://a:2380 --peer-cert-file=HERE/peer.crt"
         (unit(DATA, files="ETCD_DATA_DIR=/else"), "conflicting environment variable"),
         (unit(DATA, "ETCD_FORCE_NEW_CLUSTER=true"), FORCED),
         (unit(DATA, files="ETCD_SNAPSHOT_COUNT=10000 # tuned"), "invalid value"),
+        (unit(DATA, files="ETCD_HEARTBEAT_INTERVAL=500"), "at least as 5 times"),
+        (unit(f"{DATA} --heartbeat-interval=500 --election-timeout=2500"), None),
+        (unit(DATA, files="ETCD_AUTO_COMPACTION_RETENTION=1d"), 'invalid value "1d"'),
+        (unit(f"{DATA} --auto-compaction-mode=revision --auto-compaction-retention=5m"), None),
+        (unit(f"{DATA} --log-level=verbose"), "is not one of"),
+        (unit(f"{DATA} --listen-peer-urls=http://a:2380"), "expected IP in URL"),
+        (static_pod("etcd", INSIDE, "--listen-peer-urls=http://$(POD_IP):2380"), None),
         (unit(""), "has the data directory /default.etcd"),
         (unit("--data-dir=data", "WorkingDirectory=HERE"), None),
         (unit(f"{DATA} --wal-dir=HERE/wal"), "may be in another directory"),
@@ -135,6 +142,8 @@ def test_configuration_is_read_as_etcd_reads_it(host, settings, reason):
     [
         ("force-new-cluster: false\nclient-cert-oth: true", None),
         ("Force-New-Cluster: yes", f"etcd.yml has {FORCED}"),
+        ("log-outputs: stderr", "log-outputs must be a list"),
+        ("log-outputs: [stderr]", None),
         ("name: [", "etcd would refuse its configuration"),
     ],
 )
@@ -176,7 +185,7 @@ def test_presets_read_patterns_of_files_and_a_second_manifest(host, monkeypatch)
     monkeypatch.setenv("PATH", f"{host.folder}:{os.environ['PATH']}")
     assert FORCED in host.refusal("unit", subprocess.getoutput(unit_preset("etcd").settings))
 
-    _, pod = static_pod("etcd", INSIDE, "--listen-peer-urls=http://a:2380")
+    _, pod = static_pod("etcd", INSIDE, "--listen-peer-urls=http://192.0.2.1:2380")
     (manifest := host.folder / "etcd.yaml").write_text(host.filled(pod))
     settings = static_pod_preset(str(manifest)).settings
     assert host.refusal("static-pod", subprocess.getoutput(settings)) is None
