@@ -31,6 +31,8 @@ class Seen(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """Its `--force-new-cluster` was also found in its start script, so a removal there shows."""
     apart_id: int | None = None
     """The member ID with which it has since run as a cluster of its own."""
+    absent_id: int | None = None
+    """The member ID with which it was down when the others went back."""
 
 
 class LastSeen:

@@ -22,6 +22,9 @@ class Store:
     """Those of the member; None = they are not compared."""
     is_apart: bool = False
     """The member has run as a cluster of its own with it, which the IDs need not show."""
+    is_left_behind: bool = False
+    """The others have gone back without it. Its log has other entries at the same indexes, which
+    Raft does not notice if their terms are the same."""
     new_member_id: int | None = None
     """The ID in a new store that waits beside this one."""
     damage: str | None = None

@@ -73,10 +73,10 @@ def _against_mount(
 def _against_force(name: str, found: Inspection) -> ClusterError | None:
     if found.forced_by is None:
         return None
-    hint = "remove that flag, then run the command again"
+    hint = f"remove force-new-cluster from {name} ({found.forced_by}), then run the command again"
     if not found.is_force_certain:
         hint = (
-            f"remove that flag and restart {name} once by hand, or give the target file a "
+            f"remove force-new-cluster and restart {name} once by hand, or give the target file a "
             "'settings' command that prints its flags"
         )
     return Conflict(
@@ -113,6 +113,13 @@ def _against_store(member: Member, store: Store, cluster: str) -> ClusterError |
         return Conflict(f"the data of {member.name} is gone: {gap}", hint=replace)
     if stranger := _stranger(store):
         return Conflict(stranger, hint=replace)
+    if store.is_left_behind:
+        return Conflict(
+            f"{member.name} was down when the other members went back, so it may have writes that "
+            "they lack, and their data would diverge",
+            hint=f"to keep their data: {replace}; to keep its data: stop the others, rename the "
+            f"directory 'member' in their data directories, then {command_for(cluster, 'recover')}",
+        )
     return None
 
 

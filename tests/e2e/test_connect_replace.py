@@ -4,6 +4,7 @@ import shutil
 
 import pytest
 
+from conclave.cluster.host.places import read_json
 from tests.support.connected import await_health
 from tests.support.etcd_choice import chosen_etcd
 from tests.support.loopback_etcd import LoopbackEtcd, etcd_with_keys, new_home
@@ -44,6 +45,46 @@ def test_member_is_started_and_replaced_after_a_plan(etcd, home):
     assert [each["name"] for each in health["members"]] == ["a", "b", "c"]
     events = [each["type"] for each in home.client("prod").events() if each.get("node") == "a"]
     assert events.index("member.added") < events.index("member.promoted")
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("kept", ["its data", "their data"])
+def test_member_does_not_join_others_that_went_back_without_it(etcd, home, tmp_path, kept):
+    old = etcd.keys("b")
+    for name in "bc":
+        etcd.run(name, "stop")
+        shutil.copytree(etcd.data_dir(name), tmp_path / f"old-{name}")
+        etcd.run(name, "start")
+        etcd.await_service(name)
+    etcd.put(5, b"later")
+    keys = etcd.keys("a")
+    etcd.connect(home)
+    await_health(home, "healthy")
+    (record,) = tmp_path.glob("**/history.json")
+    until(lambda: read_json(record)["record"]["reached"]["revision"] > len(keys))
+    for name in "abc":
+        etcd.run(name, "stop")
+    for name in "bc":
+        shutil.rmtree(etcd.data_dir(name))
+        (tmp_path / f"old-{name}").rename(etcd.data_dir(name))
+    home.done("start", "b", "c", "--yes")
+    until(lambda: "went back" in home("health").stdout)
+
+    assert "would diverge" in home("start", "a", "--yes").stderr
+
+    if kept == "their data":
+        home.done("connect", "prod", "--accept-data-loss")
+        assert "would diverge" in home("start", "a", "--yes").stderr
+        home.done("replace", "a", "--yes")
+        home.done("connect", "prod")  # the last one has found no process of that member
+    else:
+        for name in "bc":
+            etcd.run(name, "stop")
+            (etcd.data_dir(name) / "member").rename(etcd.data_dir(name) / "given-up")
+        home.done("recover", "--yes")
+    await_health(home, "healthy")
+    assert [etcd.keys(each) for each in "abc"] == [old if kept == "their data" else keys] * 3
+    home.done("restart", "a", "--rolling")
 
 
 @pytest.mark.long

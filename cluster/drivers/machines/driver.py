@@ -94,6 +94,8 @@ class MachineDriver(Driver):
         members = [each for each, _ in self._view.seen.values() if self._engine.machine(each.name)]
         for member in filter(self._is_apart, members):
             self._note_apart(member)
+        for member in members:
+            self._note_if_absent(member)
         await asyncio.gather(*(inspect(each) for each in members if self._serves(each.name)))
 
     async def refresh(self) -> None:
@@ -129,11 +131,19 @@ class MachineDriver(Driver):
         self._inspectors.of(member.name).note_apart(member.id)
         self._inspected.pop(member.name, None)
 
+    def _note_if_absent(self, member: PolledMember) -> None:
+        """The mark outlasts the record of the history, which an acceptance ends."""
+        if member.id in self._view.monitor.history.record.absent and not member.responds:
+            self._inspectors.of(member.name).note_absent(member.id)
+            self._inspected.pop(member.name, None)
+
     async def look(self, name: str, *, with_release: bool = False) -> Inspection:
         """What the machine alone shows of a member."""
         member, _ = self._view.seen.get(name, (None, None))
         ids = (self._engine.cluster_id, member.id) if member else None
         inspector = self._inspectors.of(name)
+        if member:
+            self._note_if_absent(member)
         return await inspector.inspect(ids, serves=self._serves(name), with_release=with_release)
 
     async def inspect(self, name: str) -> Inspection:

@@ -115,7 +115,7 @@ class Findings:
         assert asked.directory is not None
         ids, new_ids, missing = self._ids("log"), self._ids("new_log"), self._missing_mount()
         is_known = self._setup.is_known or self._seen is not None
-        apart_id = self._seen.apart_id if self._seen and not self.is_in_use else None
+        marks = self._seen if self._seen and not self.is_in_use else Seen()
         is_mount_point = answers.first("mount") in (asked.directory, f"{asked.directory}/member")
         return Store(
             directory=asked.directory,
@@ -123,7 +123,8 @@ class Findings:
             has_database="database" in answers,
             has_snapshot="snapshot" in answers,
             ids=ids,
-            is_apart=ids is not None and ids[1] == apart_id,
+            is_apart=ids is not None and ids[1] == marks.apart_id,
+            is_left_behind=ids is not None and ids[1] == marks.absent_id,
             expected_ids=expected_ids,
             new_member_id=new_ids[1] if new_ids else None,
             is_place_confirmed=self._seen is not None or is_mount_point or "other_files" in answers,

@@ -65,9 +65,16 @@ class Inspector:
 
     def note_apart(self, member_id: int) -> None:
         """The member runs as a cluster of its own, so it must not start with this store again."""
+        self._note(apart_id=member_id)
+
+    def note_absent(self, member_id: int) -> None:
+        """The others have gone back without the member, so its store no longer fits theirs."""
+        self._note(absent_id=member_id)
+
+    def _note(self, **marks: int) -> None:
         name = self.control.name
         seen = self._last_seen.get(name, self._place) or Seen(place=self._place)
-        self._last_seen.note(name, msgspec.structs.replace(seen, apart_id=member_id))
+        self._last_seen.note(name, msgspec.structs.replace(seen, **marks))
 
 
 class Inspectors:

@@ -53,6 +53,8 @@ class Record(msgspec.Struct, frozen=True, kw_only=True):
     """By voter, the start of a process that has run with the others, on that voter's clock."""
     change: str | None = None
     """A sentence about the first change that was seen."""
+    absent: frozenset[int] = frozenset()
+    """The members that were down when the others went back, and have served no read since."""
 
 
 def setback(reached: Position, seen: Observation) -> str | None:
@@ -239,6 +241,7 @@ class History:
             leader=evidence.leader,
             term=evidence.term,
             started_at=starts,
+            absent=self.record.absent - {member.id},
         )
 
     def _weigh_witnesses(self, now_s: float) -> None:
@@ -253,7 +256,9 @@ class History:
             if each.setback is not None
         }
         positions = [each.position for each in witnesses.values() if each.position is not None]
-        if 0 < needed <= len(setbacks):
+        if 0 < needed <= len(setbacks) and self.record.change is None:
+            absent = (each.id for each in evidence.members.values() if not each.responds)
+            self.record = replace(self.record, absent=frozenset(absent))
             self._note_change(f"at {listed(sorted(setbacks))}, {setbacks[min(setbacks)]}")
         elif 0 < needed <= len(positions) and self.record.change is None:
             reached = _advanced(self.record.reached, positions, needed)

@@ -28,6 +28,7 @@ from conclave.cluster.engine.external.verdict import (
 from conclave.cluster.model.document import HealthReason
 from conclave.cluster.model.errors import NoSuchNode
 from conclave.cluster.model.external import data_loss_hint, replaced_hint
+from conclave.cluster.model.quorum import quorum_of
 from conclave.cluster.observe.agreement import ALONE, Difference
 from conclave.cluster.observe.observation import Alarm
 from conclave.cluster.supervisor.health import ClusterFacts, MemberFacts
@@ -176,7 +177,11 @@ class View:
             hint = data_loss_hint(self._name, can_restore=can_restore)
             for name, (member, _) in self.seen.items():
                 if self.monitor.history.has_seceded(member.id):
-                    hint += f"; or keep the others' data: stop {name}, start them, and replace it"
+                    voters = len(self.monitor.history.record.voters)
+                    way = "start them, and replace it"
+                    if voters - 1 < quorum_of(voters):
+                        way = f"then conclave recover -c {self._name}"
+                    hint += f"; or keep the others' data: stop {name}, {way}"
             return [{"member": None, "code": "history-changed", "text": text, "hint": hint}]
         if self.is_history_in_doubt:
             text = "the members have not yet shown that they continue the cluster's history"

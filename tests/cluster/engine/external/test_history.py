@@ -97,6 +97,14 @@ def test_removal_is_orderly_if_two_voters_remain_or_one_kept_running(
     assert removal(RECORD, members, leader, started_at) == expected
 
 
+def test_member_that_is_down_when_the_others_go_back_is_noted_until_it_serves():
+    polls = Polls(1, 2)
+
+    polls.read(10, {1: 40, 2: 40})
+    assert polls.read(11, {1: 40, 2: 40}).absent == {3}
+    assert polls.read(12, {3: 40}).absent == set()
+
+
 def test_quorum_below_the_record_is_a_change_that_stays():
     polls = Polls(1, 2, 3)
 
