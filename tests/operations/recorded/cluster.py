@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import signal
 import time
 from contextlib import suppress
@@ -216,6 +217,10 @@ class Cluster:
         result = self.shell.run(f"rm -f tmp/state.db; {command}{self.identity} -q")
         if result.code and option and revision not in self.restorable():
             return {}  # the schedule has deleted it meanwhile
+        if result.code == 2 and option and "had ended before its TTL" in result.output:
+            # The list cannot show such a lease, so the nearest candidate has to be exact.
+            nearest = int(re.search(r"--rev (\d+)  #", result.output)[1])
+            return self._check_state(nearest, f"--rev {nearest}")
         if result.code:
             raise Violation(f"revision {revision} is listed, but cannot be restored")
         buckets = buckets_of((WORK / "tmp/state.db").read_bytes())
