@@ -101,7 +101,9 @@ class ConclaveHome:
     def close(self) -> None:
         """Take everything down that runs here and delete it."""
         if [*self.runtime.glob("conclave/*"), *self.directory.glob("data/conclave/*")]:
-            self("down", "--all", "--wipe", "--yes")
+            wipe = "down", "--all", "--wipe", "--yes"
+            if self(*wipe).returncode:  # a supervisor of an earlier release lacks that option
+                self(*wipe, "--allow-data-loss")
         shutil.rmtree(self.runtime, ignore_errors=True)
 
 
