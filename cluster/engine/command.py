@@ -8,10 +8,10 @@ from dataclasses import dataclass
 from conclave.cluster.model.errors import BadRequest
 from conclave.cluster.settings.config import ClusterConfig
 from conclave.cluster.settings.engine_defaults import chosen_limits
+from conclave.node.flags.values import ELECTION_MS_MAX
 from conclave.node.options.settings import flag_of
 from conclave.transport.tls import ServerFiles
 
-ELECTION_MS_MAX = 50_000
 SECONDS = frozenset({"auth_token_ttl_ms"})
 """Flags of etcd that are a plain number of seconds. Other durations have a unit."""
 

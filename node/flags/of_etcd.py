@@ -16,6 +16,7 @@ from conclave.node.flags.flag import PREFIX, Flag, ParsedFlags, ValueType, read
 from conclave.node.flags.flag_table import FLAGS
 from conclave.node.flags.url import read_urls
 from conclave.node.flags.values import check_bound, check_timeouts, log_level, one_of
+from conclave.node.options.settings import SETTINGS
 
 CHECKED: Final = (ValueType.SWITCH, ValueType.LOOSE, ValueType.COUNT, ValueType.NUMBER)
 LISTENERS: Final = tuple(name for name in FLAGS if name.startswith("listen-"))
@@ -55,7 +56,7 @@ def check_values(flags: ParsedFlags) -> None:
     check_timeouts(flags.number("heartbeat-interval"), flags.number("election-timeout"))
     log_level(text("log-level"))
     if mode := text("auto-compaction-mode"):
-        one_of("auto-compaction-mode", mode, ("periodic", "revision"))
+        one_of("auto-compaction-mode", mode, SETTINGS["auto_compaction_mode"].choices)
     for name in filter(text, ("auto-compaction-retention", *LISTENERS)):
         try:
             if name in LISTENERS:

@@ -234,7 +234,8 @@ def test_copy_that_lacks_its_last_changes_is_refused(home, other_host, tmp_path)
 
     for name in f"{last.name}.part", f".{last.name}.Xy12ab":  # the second is from rsync
         last = last.rename(last.with_name(name))
-        assert "was renamed or" in other_host("kv", "get", "order", "--from", directory).stderr
+        refused = other_host("kv", "get", "order", "--from", directory)
+        assert "was renamed or unpacked" in refused.stderr
     shutil.rmtree(tmp_path / "backups/changes")
     assert other_host("kv", "get", "order", "--from", directory).returncode == 2
     assert other_host("snapshot", "verify", directory).returncode == 5

@@ -160,7 +160,7 @@ def test_hint_for_a_corrupt_description_keeps_the_schedule(home, tmp_path):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("is_owner", [True, pytest.param(False, marks=LONG)])
+@pytest.mark.parametrize("is_owner", [True, False])
 def test_attached_command_stays_through_a_second_connect(home, tmp_path, is_owner):
     with EtcdCluster(tmp_path, 1, FAST) as etcd:
         connect(home, etcd)

@@ -196,8 +196,8 @@ class _Rule:
         what = f"revision {revision}"
         lines = self._own or self._lines
         having = [line for line in lines if self._has_had(line, revision)]
-        ancestors = ancestors_of(lines, self._lines)
-        having = having or [line for line in ancestors if self._has_had(line, revision)]
+        if not having:
+            having = [e for e in ancestors_of(lines, self._lines) if self._has_had(e, revision)]
         having = [line for line in having if self._has_data(line)] or having[-1:]
         plans = [plan for line in having if (plan := self._plan(line, revision))]
         if len(having) == len(plans) == 1 and self._own:
