@@ -41,8 +41,9 @@ PYTEST = $(BIN)/pytest --dist loadfile --no-loadscope-reorder \
 	$(SKIPS:%=--allowed-skips=%) $(TIMES:%=--times=%)
 # Each test is in `test`, in one of these groups, in `test-long` or in `test-languages`.
 TEST_GROUPS := clusters drills searches pages kubernetes kubernetes-searches containers simulations
-# Each release of etcd that is built has a Go module in tests/etcd. The slow tests use the newest.
-ETCDS := $(patsubst tests/%/go.mod,.cache/%/etcd,$(sort $(wildcard tests/etcd/*/go.mod)))
+# Each release of etcd that is built has a Go module. The slow tests use the newest.
+ETCD_MODULES := $(sort $(wildcard tests/support/etcd/*/go.mod))
+ETCDS := $(ETCD_MODULES:tests/support/%/go.mod=.cache/%/etcd)
 SLOW_ETCD := $(or $(ETCD),$(lastword $(ETCDS)))
 # The arguments are groups, and a mark. The quiet tests run last. Exit code 5 means there are none.
 SLOW_TESTS = export CONCLAVE_ETCD=$(abspath $(SLOW_ETCD)); \
@@ -106,7 +107,7 @@ test-pages: SPREAD = --dist worksteal
 ## test-connect: Connected clusters, on etcd 3.5, 3.6 and 3.7 [ETCD KUBE_BIN]
 test-connect: compile $(or $(ETCD),$(ETCDS))
 	failed=0; for etcd in $(abspath $(or $(ETCD),$(ETCDS))); do echo "== $$etcd"; \
-		CONCLAVE_ETCD=$$etcd $(PYTEST) -n 2 tests/e2e/test_connect*.py || failed=$$?; \
+		CONCLAVE_ETCD=$$etcd $(PYTEST) -n 2 tests/e2e/connected || failed=$$?; \
 	done; exit $$failed
 
 ## test-current: All tests with Kubernetes, on its newest release (not in CI) [JOBS]
@@ -156,27 +157,28 @@ differential: .venv/installed
 
 ## drills: Run 24 short drills, and keep those that do not pass [RUNS SEED]
 drills: .venv/installed
-	$(MODULE) tests.drills \
+	$(MODULE) tests.sequences.drills \
 		$(if $(RUNS),--runs $(RUNS)) $(if $(SEED),--seed $(SEED))
 
 ## busy-kills: Check that drills report each of 200 elections on busy CPUs [RUNS]
 busy-kills: compile
-	$(MODULE) tests.busy_kills $(RUNS:%=--runs %)
+	$(MODULE) tests.sequences.busy_kills $(RUNS:%=--runs %)
 
 ## operations: Run 300 sequences of operations and faults [SEED SEEDS FIRST JOBS ETCD]
 operations: compile
-	$(MODULE) tests.operations --jobs $(JOBS) \
+	$(MODULE) tests.sequences.operations --jobs $(JOBS) \
 		$(if $(SEED),--seed $(SEED)) $(SEEDS:%=--seeds %) $(FIRST:%=--first %) \
 		$(CONCLAVE:%=--conclave %) $(ETCD:%=--etcd %) $(TIMEOUT:%=--timeout %)
 
 ## operations-connected: Run 100 sequences on a connected etcd [SEED SEEDS FIRST JOBS ETCD]
 operations-connected: compile $(or $(ETCD),$(ETCDS))
-	$(MODULE) tests.operations --connect $(dir $(or $(ETCD),$(ETCDS))) --jobs $(JOBS) \
+	$(MODULE) tests.sequences.operations --connect $(dir $(or $(ETCD),$(ETCDS))) \
+		--jobs $(JOBS) \
 		$(if $(SEED),--seed $(SEED)) --seeds $(or $(SEEDS),100) $(FIRST:%=--first %) \
 		$(CONCLAVE:%=--conclave %) $(TIMEOUT:%=--timeout %)
 
 # The argument is the default number of seeds.
-MEMBERS = $(MODULE) tests.operations --members --connect $(dir $(or $(ETCD),$(ETCDS))) \
+MEMBERS = $(MODULE) tests.sequences.operations --members --connect $(dir $(or $(ETCD),$(ETCDS))) \
 	--jobs $(JOBS) $(if $(SEED),--seed $(SEED)) $(call SEED_RANGE,$1) \
 	$(CONCLAVE:%=--conclave %) $(TIMEOUT:%=--timeout %)
 
@@ -190,33 +192,34 @@ test-site: compile $(or $(ETCD),$(ETCDS)) $(if $(shell command -v containerd),,.
 
 ## operations-backups: Run 100 sequences of restores [SEED SEEDS FIRST JOBS ETCD]
 operations-backups: compile etcd
-	$(MODULE) tests.operations --backups --etcd $(SLOW_ETCD) --jobs $(JOBS) \
+	$(MODULE) tests.sequences.operations --backups --etcd $(SLOW_ETCD) --jobs $(JOBS) \
 		$(if $(SEED),--seed $(SEED)) --seeds $(or $(SEEDS),100) $(FIRST:%=--first %)
 
 ## operations-times: Ask for 2,000 past states [SEED SEEDS FIRST JOBS ETCD CONCLAVE KEEP]
 operations-times: compile etcd
-	$(MODULE) tests.operations --times --etcd $(SLOW_ETCD) --jobs $(JOBS) \
+	$(MODULE) tests.sequences.operations --times --etcd $(SLOW_ETCD) --jobs $(JOBS) \
 		$(if $(SEED),--seed $(SEED)) $(call SEED_RANGE,15) $(KEEP:%=--keep %) \
 		$(CONCLAVE:%=--conclave %) $(TIMEOUT:%=--timeout %)
 
 ## recoveries: Interrupt 100 recoveries of a lost quorum, on both engines [SEEDS]
 recoveries: compile
-	RECOVERY_SEEDS=$(or $(SEEDS),100) $(BIN)/pytest -n 2 tests/e2e/test_recovery_seeds.py
+	RECOVERY_SEEDS=$(or $(SEEDS),100) $(BIN)/pytest -n 2 tests/e2e/stores/test_recovery_seeds.py
 
 ## stalls: Check that 80 large loads stall no member [SEED SEEDS FIRST SCALE]
 stalls: compile
-	$(MODULE) tests.stalls $(if $(SEED),--seed $(SEED),$(call SEED_RANGE,80)) \
+	$(MODULE) tests.sequences.stalls $(if $(SEED),--seed $(SEED),$(call SEED_RANGE,80)) \
 		$(if $(SCALE),--scale $(SCALE))
 
 ## blind-test: Score diagnose on hidden faults [GROUP SEED ETCD BENCHMARK KEEP]
 blind-test: compile
-	$(MODULE) tests.blind $(GROUP:%=--group %) $(SEED:%=--seed %) $(SEEDS:%=--seeds %) \
-		$(FIRST:%=--first %) $(METHOD:%=--method %) $(ETCD:%=--etcd %) \
+	$(MODULE) tests.sequences.blind $(GROUP:%=--group %) $(SEED:%=--seed %) \
+		$(SEEDS:%=--seeds %) $(FIRST:%=--first %) $(METHOD:%=--method %) \
+		$(ETCD:%=--etcd %) \
 		$(BENCHMARK:%=--benchmark %) $(KEEP:%=--keep %) $(REPLAY:%=--replay %)
 
 ## repair-test: Check --auto-repair on 100 real faults [SEEDS FIRST BEYOND HEALTHY]
 repair-test: compile etcd
-	$(MODULE) tests.repairs --etcd $(SLOW_ETCD) --jobs $(JOBS) $(SEED:%=--seed %) \
+	$(MODULE) tests.sequences.repairs --etcd $(SLOW_ETCD) --jobs $(JOBS) $(SEED:%=--seed %) \
 		$(SEEDS:%=--seeds %) $(FIRST:%=--first %) \
 		$(BEYOND:%=--beyond) $(HEALTHY:%=--healthy %)
 
@@ -320,7 +323,7 @@ GO_BUILD = CGO_ENABLED=0 go build -C $(<D) -buildvcs=false -gcflags=all=-dwarf=f
 	-o $(abspath $(@D))/
 
 # Go names a program after its module.
-.cache/etcd/%/etcd: tests/etcd/%/go.mod tests/etcd/%/go.sum
+.cache/etcd/%/etcd: tests/support/etcd/%/go.mod tests/support/etcd/%/go.sum
 	$(GO_BUILD) -ldflags=-w tool
 	mv $(@D)/server $@
 

@@ -21,7 +21,7 @@ from conclave.cluster.model.errors import (
     Degraded,
     OutcomeUnknown,
 )
-from conclave.cluster.model.hints import AS_ROOT
+from conclave.cluster.model.hints import AS_ROOT, Hint
 from conclave.cluster.model.node_choice import endpoints_of, serving_first, without_objected
 from conclave.cluster.settings.tls import files_of
 from conclave.node.client.etcd_client import (
@@ -38,7 +38,7 @@ if TYPE_CHECKING:
 CALL_S = 5.0
 UNANSWERED = (Status.DEADLINE_EXCEEDED, Status.UNAVAILABLE, Status.CANCELLED)
 """Errors that do not say whether the request had an effect, such as "request timed out"."""
-REFUSALS = {
+REFUSALS: dict[str, Hint | str] = {
     USER_NAME_EMPTY: AS_ROOT,
     "permission denied": AS_ROOT,
     "invalid user ID or password": "check the user's name and password",

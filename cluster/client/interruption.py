@@ -1,7 +1,7 @@
 """Interrupts a rolling command or a restore, and reports what it has done.
 
 The client closes its sending side. The supervisor then begins no further step, and responds when
-the current one has ended (`cluster.management.caller`). An exception in the calling thread, such as
+the current one has ended (`cluster.operations.caller`). An exception in the calling thread, such as
 KeyboardInterrupt, does this by itself. Another thread uses an `Interrupter`.
 """
 

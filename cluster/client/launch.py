@@ -19,7 +19,7 @@ from shlex import quote
 from typing import TYPE_CHECKING, Any, cast
 
 from conclave import syscalls
-from conclave.cluster.client.patience import IDLE_MS, LATE_S, SILENCE_S, Patience, Unresponsive
+from conclave.cluster.client.patience import LATE_S, SILENCE_S, Patience, Unresponsive
 from conclave.cluster.client.unix_http import request_json
 from conclave.cluster.directories.foreign import refuse_etcd
 from conclave.cluster.directories.known_clusters import (
@@ -64,6 +64,8 @@ if TYPE_CHECKING:
 # Imports of `cluster.settings.config` stand inside functions: most commands use a running cluster,
 # and need no settings.
 
+IDLE_S = 30.0
+"""The time without progress after which a start fails."""
 LOG_TAIL_LINES = 8
 UNDO_TIMEOUT_S = 10.0
 POLL_S = 0.02
@@ -79,7 +81,7 @@ def launch(
     config: ClusterConfig,
     *,
     timeout_s: float | None = None,
-    idle_s: float = IDLE_MS["up"] / 1e3,
+    idle_s: float = IDLE_S,
     retain: bool = False,
     owner: int | None = None,
     conclave: Sequence[str] = (),

@@ -19,11 +19,6 @@ PAUSED_S = 0.4
 """Shorter pauses are ignored. Tools that limit a process's CPU time cause them."""
 LATE_S = 3.0
 """Time after a command's own timeout in which the response of a busy supervisor may arrive."""
-IDLE_MS = {
-    **dict.fromkeys(("up", "add", "promote", "remove", "replace"), 30_000),
-    **dict.fromkeys(("compact", "defrag"), 120_000),
-}
-"""Command → the time without progress after which it fails."""
 
 
 class Unresponsive(WaitTimeout):

@@ -27,6 +27,9 @@ from random import SystemRandom
 from shlex import quote
 from typing import TYPE_CHECKING, Any
 
+from conclave.cluster.backups.commands import SnapshotCommands
+from conclave.cluster.backups.schedule.change_recording import ChangeRecording
+from conclave.cluster.backups.schedule.schedule import BackupSchedule
 from conclave.cluster.daemon.directory import ClaimedDirectories, remove_recreated_logs
 from conclave.cluster.daemon.linked_socket import LinkedSocket
 from conclave.cluster.daemon.startup import ProgressPipe, Startup
@@ -36,41 +39,33 @@ from conclave.cluster.dashboard.metrics_port import MetricsPort
 from conclave.cluster.drivers.local.retirement import Retirement
 from conclave.cluster.drivers.wiring import drive
 from conclave.cluster.engine.own import Engine
+from conclave.cluster.entry import old_forms
 from conclave.cluster.host import exit_message
 from conclave.cluster.host.event import EventLog, read_events
 from conclave.cluster.host.log_file import last_lines
 from conclave.cluster.host.refusal import limit_behind, unusable, with_limit
+from conclave.cluster.keys.commands import KeyCommands
 from conclave.cluster.management.actions import Actions
-from conclave.cluster.management.caller import caller_interrupts, caller_login
 from conclave.cluster.management.cluster_commands import ClusterCommands
-from conclave.cluster.management.commands import Commands
-from conclave.cluster.management.data.alarm_commands import AlarmCommands
-from conclave.cluster.management.data.backup_schedule import BackupSchedule
-from conclave.cluster.management.data.change_recording import ChangeRecording
-from conclave.cluster.management.data.disk_loss import DiskLoss
-from conclave.cluster.management.data.key_commands import KeyCommands
-from conclave.cluster.management.data.recovery_commands import RecoveryCommands
-from conclave.cluster.management.data.replacement import Replacement
-from conclave.cluster.management.data.revision_recorder import RevisionRecorder
-from conclave.cluster.management.data.saved_states import SavedStates
-from conclave.cluster.management.data.seeding import Seeding
-from conclave.cluster.management.data.snapshot_commands import SnapshotCommands
 from conclave.cluster.management.diagnosis_commands import DiagnosisCommands
 from conclave.cluster.management.fault_commands import FaultCommands
 from conclave.cluster.management.http import ManagementSocket
-from conclave.cluster.management.members.commands import MemberCommands
-from conclave.cluster.management.members.controller import Controller
-from conclave.cluster.management.members.defrag import Defragmentation
-from conclave.cluster.management.members.maintenance import Maintenance
-from conclave.cluster.management.members.reconfiguration import Reconfiguration
-from conclave.cluster.management.members.requests import Requests
-from conclave.cluster.management.members.transfers import Transfers
-from conclave.cluster.management.process_commands import ProcessCommands
 from conclave.cluster.management.program import NODE, Program
-from conclave.cluster.management.registry import NodeRegistry
-from conclave.cluster.management.repair.repairs import Repairs
 from conclave.cluster.management.service_commands import ServiceCommands
 from conclave.cluster.management.trace_commands import TraceCommands
+from conclave.cluster.members.changes.change import Changes
+from conclave.cluster.members.changes.commands import MemberCommands
+from conclave.cluster.members.changes.controller import Controller
+from conclave.cluster.members.commands import Commands
+from conclave.cluster.members.defrag import Defragmentation
+from conclave.cluster.members.disk_loss import DiskLoss
+from conclave.cluster.members.maintenance import Maintenance
+from conclave.cluster.members.process_commands import ProcessCommands
+from conclave.cluster.members.registry import NodeRegistry
+from conclave.cluster.members.requests import Requests
+from conclave.cluster.members.settings.reconfiguration import Reconfiguration
+from conclave.cluster.members.transfers import Transfers
+from conclave.cluster.methods.cluster import GetToken, History, Token
 from conclave.cluster.model.backup import is_s3
 from conclave.cluster.model.document import (
     HISTORY_SCHEMA,
@@ -87,19 +82,17 @@ from conclave.cluster.model.errors import (
     WaitTimeout,
 )
 from conclave.cluster.model.names import node_number
-from conclave.cluster.model.params import Params
 from conclave.cluster.model.state import LIVE
-from conclave.cluster.operations import old_forms
 from conclave.cluster.operations.access import Access as JobAccess
-from conclave.cluster.operations.members.change import Changes
+from conclave.cluster.operations.caller import caller_interrupts, caller_login
 from conclave.cluster.operations.reconciliation import Reconciliation
-from conclave.cluster.operations.stores import intent
 from conclave.cluster.operations.turns import Turns
 from conclave.cluster.operations.worker import Worker
 from conclave.cluster.process.forker import Forker
 from conclave.cluster.process.orphans import Orphans
 from conclave.cluster.process.usage import NOTHING, Meter, Usage
 from conclave.cluster.process.zygote import ForkedChild, Zygote, become_subreaper
+from conclave.cluster.repair.repairs import Repairs
 from conclave.cluster.resources.ports import Reservation, choose, reserve
 from conclave.cluster.resources.served_nodes import ServedNodes, create_record
 from conclave.cluster.services.relay import ServiceRelay
@@ -116,6 +109,12 @@ from conclave.cluster.settings.config import (
 from conclave.cluster.settings.reach import Reach
 from conclave.cluster.settings.tls import Credentials, prepare
 from conclave.cluster.settings.variables import kube_variables
+from conclave.cluster.stores import intent
+from conclave.cluster.stores.alarm_commands import AlarmCommands
+from conclave.cluster.stores.commands import RecoveryCommands
+from conclave.cluster.stores.replacement import Replacement
+from conclave.cluster.stores.saved_states import SavedStates
+from conclave.cluster.stores.seeding import Seeding
 from conclave.cluster.supervisor.donor import choose_donor
 from conclave.cluster.supervisor.frame_totals import FrameTotals
 from conclave.cluster.supervisor.health_monitor import Concerns
@@ -126,6 +125,7 @@ from conclave.cluster.supervisor.status import status_document
 from conclave.cluster.supervisor.supervisor import Hooks, Supervisor
 from conclave.cluster.supervisor.table import Node
 from conclave.cluster.supervisor.trend import EVERY_S, Trend
+from conclave.cluster.times.recorder import RevisionRecorder
 from conclave.cluster.traffic.taps import Taps
 from conclave.node.errors import ConfigError
 from conclave.node.log_file import recreate_log_file
@@ -302,7 +302,8 @@ class Daemon:
             from conclave.cluster.settings import connection_check  # loads cryptography
 
             self._certificates = connection_check.ConnectionCheck(credentials, config)
-        self._commands.register(token=self._own_credential, history=self._history)
+        self._commands.dispatcher.handle(GetToken, self._own_credential)
+        self._commands.dispatcher.handle(History, self._history)
         self._meter = Meter()
         self._orphans = Orphans()
         self._trend = Trend()
@@ -528,7 +529,7 @@ class Daemon:
         if config.ephemeral or config.is_connected or not (backups := self._backups.document()):
             return
         if not await self._backups.flush(times=True):
-            from conclave.cluster.operations.backups import wipe  # few clusters need it
+            from conclave.cluster.backups import wipe
 
             wipe.check_running(config.name, self._paths.data, backups["directory"])
 
@@ -578,7 +579,7 @@ class Daemon:
                     self._all_down, KILL_TIMEOUT_MS, "waiting for all nodes to exit"
                 )
         if not self._config.ephemeral and os.path.exists(self._paths.data / "backups.json"):
-            from conclave.cluster.operations.backups import shortfall  # few clusters need it
+            from conclave.cluster.backups import shortfall
 
             reached = max((page.revision for page in pages if page), default=0)
             shortfall.remember_shortfall(self._config.name, self._paths.data, reached)
@@ -693,15 +694,15 @@ class Daemon:
         """
         await self._engine.await_login(method)
         seq = self.events.seq
-        answer = await self._commands.call(method, params)
+        answer = await self._commands.dispatcher.call(method, params)
         if self.events.seq != seq:  # a traced service sees the effect as soon as others do
             await self._taps.proxy.catch_up()
         return answer
 
-    async def _history(self, _: Params) -> Mapping[str, Any]:
+    async def _history(self, _: History) -> HistoryDocument:
         return self.history()
 
-    async def _own_credential(self, _: Params) -> Mapping[str, Any]:
+    async def _own_credential(self, _: GetToken) -> Token:
         """Return the supervisor's auth token, with which drills send their load. This grants
         nothing new: clients of the management socket have all rights already."""
         if (login := self._engine.login()) is not None:  # the token of a user expires
@@ -992,7 +993,7 @@ def _seed_digest(config: ClusterConfig) -> str:
         BadRequest: the file is not a valid snapshot.
         DiskLow: it is compressed, and $TMPDIR has no room to unpack it.
     """
-    from conclave.cluster.operations.backups.read import check_checksum, open_regular
+    from conclave.cluster.backups.snapshots.read import check_checksum, open_regular
     from conclave.node.storage.snapshot_copy import Compressed, Encrypted, NoCopy
 
     path = config.seed_path

@@ -8,16 +8,16 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import msgspec
 from msgspec.structs import replace
 
 from conclave.cluster.host.ownership import read_own
 from conclave.cluster.host.places import write_json
-from conclave.cluster.management.commands import Commands
 from conclave.cluster.management.http import Envelope, decode
-from conclave.cluster.management.params import OpenDashboard
+from conclave.cluster.members.commands import Commands
+from conclave.cluster.methods.cluster import DashboardAddress, OpenDashboard
 from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.model.errors import BadRequest, ClusterError
 from conclave.cluster.settings.config import ClusterPaths
@@ -73,7 +73,7 @@ class DashboardCommand:
         self._token = token
         self._dashboard: Dashboard | None = None
         self._drills: Drills | None = None
-        commands.register(dashboard=self._call)
+        commands.dispatcher.handle(OpenDashboard, self._call)
 
     async def reopen(self) -> None:
         """Open the dashboard if it was open before. If this fails, the cluster runs without it."""
@@ -92,7 +92,7 @@ class DashboardCommand:
             self._dashboard.close()
             self._dashboard = None
 
-    async def _call(self, params: OpenDashboard) -> dict[str, Any]:
+    async def _call(self, params: OpenDashboard) -> DashboardAddress:
         if params.close:
             was_open = self._dashboard is not None
             self.close()

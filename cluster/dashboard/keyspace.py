@@ -18,11 +18,11 @@ from typing import Final
 import msgspec
 
 from conclave.cluster.dashboard.server import read
+from conclave.cluster.keys.request import Request as Restore
 from conclave.cluster.management.http import JSON_TYPE, send_error, send_json
 from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.model.errors import BadRequest, ClusterError, Degraded, OutcomeUnknown
 from conclave.cluster.model.external import check_may_write
-from conclave.cluster.operations.keys.request import Request as Restore
 from conclave.node.client.connection import Address
 from conclave.transport.http1 import Request, Responder
 from conclave.transport.http1_client import Http1Client

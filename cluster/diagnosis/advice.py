@@ -8,10 +8,10 @@ from typing import Final
 
 from conclave.cluster.diagnosis.finding import Finding, found_at
 from conclave.cluster.diagnosis.signals import Member, Signals
-from conclave.cluster.diagnosis.steps.choice import OF_SPACE, Step, next_steps
-from conclave.cluster.diagnosis.steps.hints import Hints
-from conclave.cluster.diagnosis.steps.situation import Situation, SlowLeader, Space
 from conclave.cluster.model.diagnosis import Cause
+from conclave.cluster.repair.plan.choice import OF_SPACE, Step, next_steps
+from conclave.cluster.repair.plan.hints import Hints
+from conclave.cluster.repair.plan.situation import Situation, SlowLeader, Space
 
 SLOWING: Final = ("disk", "cpu", "network")
 BETTER: Final = 4.0

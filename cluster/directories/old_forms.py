@@ -5,7 +5,7 @@
     kube/             without a kubeconfig for programs
     elsewhere.json    without the mount point of the directory
 
-Any command may meet them, so nothing here writes. `cluster.operations.old_forms` converts the two
+Any command may meet them, so nothing here writes. `cluster.entry.old_forms` converts the two
 that need more than a reader.
 """
 

@@ -7,5 +7,5 @@
     wiring      chooses the driver of a cluster
 
 The commands in `cluster.management` cannot import this package. They reach a member only through
-the gate (`management.members.gate`).
+the gate (`members.gate`).
 """

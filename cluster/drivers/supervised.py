@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from conclave.cluster.management.members.driver import Driver
-from conclave.cluster.members.inspection import Inspection
+from conclave.cluster.members.driver import Driver
+from conclave.cluster.members.rules.inspection import Inspection
 from conclave.cluster.model.errors import NoSuchNode
 from conclave.cluster.model.state import State
 from conclave.cluster.supervisor.supervisor import Supervisor

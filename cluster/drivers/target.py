@@ -11,7 +11,7 @@ import asyncio
 from conclave.cluster.drivers.machines.inspector import Inspectors
 from conclave.cluster.drivers.supervised import SupervisedDriver
 from conclave.cluster.engine.target import TargetEngine
-from conclave.cluster.members.inspection import Inspection
+from conclave.cluster.members.rules.inspection import Inspection
 from conclave.cluster.model.state import State
 from conclave.cluster.settings.config import ClusterPaths
 from conclave.cluster.supervisor.supervisor import Supervisor

@@ -21,21 +21,21 @@ from typing import Final
 
 import msgspec
 
-from conclave.cluster.diagnosis.steps.etcd_crash import CRASH_LINES, store_fault
 from conclave.cluster.engine.binary import find_etcd, flags_of
 from conclave.cluster.engine.child_main import MemberOrder, RelayOrder
 from conclave.cluster.engine.command import MemberAddress, check_timeouts, chosen_flags, command
 from conclave.cluster.engine.comparer import Comparer
+from conclave.cluster.engine.etcd_crash import CRASH_LINES, store_fault
+from conclave.cluster.engine.etcd_log import join_refusal, store_in
+from conclave.cluster.engine.etcd_version import release_in_log, stored_version
 from conclave.cluster.engine.observer import Observed, Observer
 from conclave.cluster.engine.own import Engine, Fork
-from conclave.cluster.engine.stores.etcd_log import join_refusal, store_in
-from conclave.cluster.engine.stores.etcd_version import release_in_log, stored_version
 from conclave.cluster.faults.fault import CpuFault, InjectedFault, PauseFault
 from conclave.cluster.host.log_file import last_lines
-from conclave.cluster.members.inspection import Inspection
-from conclave.cluster.members.may_start import may_start
-from conclave.cluster.members.member import Member
-from conclave.cluster.members.releases import check_change
+from conclave.cluster.members.rules.inspection import Inspection
+from conclave.cluster.members.rules.may_start import may_start
+from conclave.cluster.members.rules.member import Member
+from conclave.cluster.members.rules.releases import check_change
 from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.model.errors import BadRequest, Conflict, StartFailed
 from conclave.cluster.model.names import node_number

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Protocol, TypeAlias
 import msgspec
 
 from conclave.cluster.faults.fault import InjectedFault
-from conclave.cluster.members.inspection import Inspection, Store
+from conclave.cluster.members.rules.inspection import Inspection, Store
 from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.process.zygote import ForkedChild
 from conclave.cluster.resources.node_config import NodeResources, node_config

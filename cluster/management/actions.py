@@ -9,9 +9,9 @@ from collections.abc import Callable, Collection, Mapping
 from functools import partial
 from typing import Final
 
-from conclave.cluster.management.commands import Commands
 from conclave.cluster.management.fault_commands import FaultCommands
-from conclave.cluster.management.params import Slow
+from conclave.cluster.members.commands import Commands
+from conclave.cluster.methods.faults import Slow
 from conclave.cluster.model.capabilities import capabilities_of
 from conclave.cluster.model.document import CLIENT, ActionsDocument, Refusal, StatusDocument
 from conclave.cluster.model.errors import ClusterError
@@ -55,8 +55,8 @@ class Actions:
         checks: dict[str, Callable[[], object]] = {
             "write": partial(check_may_write, status),
             "drill": partial(check_may_drill, status),
-            "link": partial(commands.check_method, "link"),
-            "heal": partial(commands.check_method, "heal"),
+            "link": partial(commands.dispatcher.check_permitted, "link"),
+            "heal": partial(commands.dispatcher.check_permitted, "heal"),
         }
         processes = [*commands.supervisor.nodes, *commands.services]
         return {
@@ -93,7 +93,7 @@ class Actions:
         return {} if refusal(partial(self._faults.check_cut, name)) else {"link": True}
 
     def _check_command(self, method: str, process: Process) -> None:
-        self._commands.check_method(method)
+        self._commands.dispatcher.check_permitted(method)
         if isinstance(process, Node) and method not in REPAIRS:
             self._commands.check_permitted(method, [process.name])
 

@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 import msgspec
 
-from conclave.cluster.management.commands import Commands, Result
 from conclave.cluster.management.condition import (
     EventCondition,
     Healthy,
@@ -17,10 +16,25 @@ from conclave.cluster.management.condition import (
     parse,
     without_contact,
 )
-from conclave.cluster.management.params import Down, Health, Resolve, Wait
-from conclave.cluster.model.document import HealthDocument, StatusDocument
+from conclave.cluster.members.commands import Commands
+from conclave.cluster.methods.cluster import (
+    Down,
+    Health,
+    Leader,
+    Ping,
+    Pong,
+    Status,
+    StoppedCluster,
+    Wait,
+)
+from conclave.cluster.methods.nodes import Resolve, Resolved
+from conclave.cluster.model.document import (
+    ConditionMet,
+    HealthDocument,
+    LeaderDocument,
+    StatusDocument,
+)
 from conclave.cluster.model.errors import BadRequest, Degraded, WaitTimeout
-from conclave.cluster.model.params import Params
 from conclave.cluster.model.selector import resolve
 from conclave.cluster.supervisor.catching_up import reporting
 from conclave.cluster.supervisor.health import of_members
@@ -75,17 +89,15 @@ class ClusterCommands:
         self._commands = commands
         self._supervisor = commands.supervisor
         self._daemon = daemon
-        commands.register(
-            ping=self._ping,
-            status=self._status,
-            health=self._health,
-            leader=self._leader,
-            resolve=self._resolve,
-            wait=self._wait,
-            down=self._down,
-        )
+        commands.dispatcher.handle(Ping, self._ping)
+        commands.dispatcher.handle(Status, self._status)
+        commands.dispatcher.handle(Health, self._health)
+        commands.dispatcher.handle(Leader, self._leader)
+        commands.dispatcher.handle(Resolve, self._resolve)
+        commands.dispatcher.handle(Wait, self._wait)
+        commands.dispatcher.handle(Down, self._down)
 
-    async def _ping(self, _: Params) -> Result:
+    async def _ping(self, _: Ping) -> Pong:
         status = self._daemon.status()
         return {
             "pid": status["supervisor"]["pid"],
@@ -93,10 +105,10 @@ class ClusterCommands:
             "started_monotonic_ms": self._supervisor.events.began_s * 1e3,
         }
 
-    async def _status(self, _: Params) -> Result:
+    async def _status(self, _: Status) -> StatusDocument:
         return self._daemon.status()
 
-    async def _health(self, params: Health) -> Result:
+    async def _health(self, params: Health) -> HealthDocument:
         since_ns = time.monotonic_ns()
         if self._tracker is not None:
             await self._tracker.refresh()
@@ -108,7 +120,7 @@ class ClusterCommands:
         health = self._daemon.explained(health)
         return strictly(health) if params.strict else health
 
-    async def _leader(self, _: Params) -> Result:
+    async def _leader(self, _: Leader) -> LeaderDocument:
         """A leader that is cut off, or hangs, reports nothing new for an election timeout. So the
         last report counts only if a majority confirms it now."""
         supervisor = self._supervisor
@@ -145,11 +157,11 @@ class ClusterCommands:
             return False
         return await self._daemon.confirms_leader(asked, timeout_ms)
 
-    async def _resolve(self, params: Resolve) -> Result:
+    async def _resolve(self, params: Resolve) -> Resolved:
         names = resolve(params.selector, self._commands.candidates(), self._commands.random)
         return {"selector": params.selector, "resolved": names}
 
-    async def _wait(self, params: Wait) -> Result:
+    async def _wait(self, params: Wait) -> ConditionMet:
         began_ms = self._supervisor.events.now_ms()
         nodes = self._supervisor.nodes
         with reporting(nodes if params.condition == "ready" else (), nodes):  # for a second `up`
@@ -162,15 +174,16 @@ class ClusterCommands:
         waited_ms = round(self._supervisor.events.now_ms() - began_ms, 3)
         return {"condition": params.condition, "waited_ms": waited_ms}
 
-    async def _down(self, params: Down) -> Result:
+    async def _down(self, params: Down) -> StoppedCluster:
         if params.wipe and not params.allow_data_loss:
             await self._daemon.check_wipe()
         names = [node.name for node in self._supervisor.nodes if node.live and node.starts]
         relaunches = params.reconnect and self._daemon.expect_successor(params.reconnect)
         await self._daemon.shut_down(wipe=params.wipe, timeout_ms=params.timeout_ms)
-        return {"stopped": names, "wiped": params.wipe} | (
-            {"relaunches": True} if relaunches else {}
-        )
+        stopped: StoppedCluster = {"stopped": names, "wiped": params.wipe}
+        if relaunches:
+            stopped["relaunches"] = True
+        return stopped
 
     async def _until(self, params: Wait) -> None:
         condition = parse(params.condition)

@@ -13,8 +13,8 @@ from contextlib import closing, contextmanager
 from functools import cached_property
 from typing import TYPE_CHECKING, Final
 
-from conclave.cluster.management.commands import Commands, Result
-from conclave.cluster.management.params import Diagnose
+from conclave.cluster.members.commands import Commands
+from conclave.cluster.methods.cluster import Diagnose
 from conclave.cluster.model.diagnosis import Cause, DiagnosisDocument
 from conclave.cluster.model.document import HealthDocument, Reign, StatusDocument
 from conclave.cluster.model.errors import BadRequest, Conflict
@@ -22,10 +22,10 @@ from conclave.cluster.settings.config import ClusterPaths
 from conclave.cluster.supervisor.health import of_members
 
 if TYPE_CHECKING:
-    from conclave.cluster.diagnosis.steps.situation import SlowLeader
     from conclave.cluster.engine.comparer import Comparer
     from conclave.cluster.measurement.access import Access
     from conclave.cluster.measurement.records.recorder import Recorder
+    from conclave.cluster.repair.plan.situation import SlowLeader
 
 FOR_MS: Final = 10_000
 AT_ONCE_MAX: Final = 4
@@ -50,7 +50,7 @@ class DiagnosisCommands:
         self._access = access
         self._running = 0
         self._is_recording = False
-        commands.register(diagnose=self._diagnose)
+        commands.dispatcher.handle(Diagnose, self._diagnose)
 
     @cached_property
     def _recorder(self) -> Recorder:
@@ -102,7 +102,7 @@ class DiagnosisCommands:
         with _only_logged():
             self._recorder.timeline.take_transfer(time.time())
 
-    async def _diagnose(self, params: Diagnose) -> Result:
+    async def _diagnose(self, params: Diagnose) -> DiagnosisDocument:
         if params.for_ms is not None and params.since_ms is not None:
             raise BadRequest("diagnose: give either for_ms or since_ms, not both")
         if self._running >= AT_ONCE_MAX:
@@ -128,7 +128,7 @@ class DiagnosisCommands:
             self._supervisor, self._access(), seconds, settings, self._comparer
         )
 
-    async def _recorded(self, since_s: float) -> Result:
+    async def _recorded(self, since_s: float) -> DiagnosisDocument:
         from conclave.cluster.diagnosis.advice import advised
         from conclave.cluster.measurement.observed import ObservedMembers
         from conclave.cluster.measurement.records.incidents import recorded_diagnosis

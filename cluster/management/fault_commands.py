@@ -9,8 +9,8 @@ So no command waits for a node, and all of them work while nodes are paused or d
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
-from typing import Any, TypeVar
+from collections.abc import Awaitable, Callable, Iterable, Sequence
+from typing import TypeVar
 
 import msgspec
 
@@ -22,9 +22,6 @@ from conclave.cluster.faults.fault import (
     NewFault,
     members_of,
 )
-from conclave.cluster.management.commands import Commands
-from conclave.cluster.management.params import Failpoint, Heal, Link, Partition, Slow
-from conclave.cluster.management.parts import Part
 from conclave.cluster.management.profile import profile_of
 from conclave.cluster.management.service_links import (
     check_answer,
@@ -32,7 +29,17 @@ from conclave.cluster.management.service_links import (
     cut_services,
     wrong_answers,
 )
-from conclave.cluster.model.document import CLIENT, FaultDocument, FaultsChanged, faults_document
+from conclave.cluster.members.commands import Commands
+from conclave.cluster.members.parts import Part
+from conclave.cluster.methods.faults import Failpoint, Heal, Link, ListFaults, Partition, Slow
+from conclave.cluster.methods.method import Params
+from conclave.cluster.model.document import (
+    CLIENT,
+    FaultDocument,
+    FaultsChanged,
+    FaultsDocument,
+    faults_document,
+)
 from conclave.cluster.model.errors import BadRequest, ClusterError, NoSuchNode
 from conclave.cluster.model.link_selector import (
     LinkDirection,
@@ -44,7 +51,6 @@ from conclave.cluster.model.link_selector import (
     resolve_links,
     ring,
 )
-from conclave.cluster.model.params import Params
 from conclave.cluster.process.process import P, Process
 from conclave.cluster.supervisor.table import Node
 from conclave.node.faults.failpoint_list import POINTS
@@ -77,19 +83,17 @@ class FaultCommands:
         self._faults = commands.supervisor.faults
         self._parts = commands.parts
         self._commands = commands
-        commands.register(
-            partition=self._timed(self._partition),
-            link=self._timed(self._link),
-            slow=self._timed(self._slow),
-            failpoint=self._timed(self._failpoint),
-            heal=self._timed(self._heal),
-            faults=self._list,
-        )
+        commands.dispatcher.handle(Partition, self._timed(self._partition))
+        commands.dispatcher.handle(Link, self._timed(self._link))
+        commands.dispatcher.handle(Slow, self._timed(self._slow))
+        commands.dispatcher.handle(Failpoint, self._timed(self._failpoint))
+        commands.dispatcher.handle(Heal, self._timed(self._heal))
+        commands.dispatcher.handle(ListFaults, self._list)
 
     def _timed(
         self, act: Callable[[Asked], FaultsChanged | Awaitable[FaultsChanged]]
-    ) -> Callable[[Asked], Awaitable[Mapping[str, Any]]]:
-        async def run(params: Asked) -> Mapping[str, Any]:
+    ) -> Callable[[Asked], Awaitable[FaultsChanged]]:
+        async def run(params: Asked) -> FaultsChanged:
             began_ms = self._supervisor.events.now_ms()
             result = act(params)
             answer = await result if isinstance(result, Awaitable) else result
@@ -103,7 +107,7 @@ class FaultCommands:
 
         return run
 
-    async def _list(self, _: Params) -> Mapping[str, Any]:
+    async def _list(self, _: ListFaults) -> FaultsDocument:
         now_ms = round(self._supervisor.events.now_ms(), 3)
         return faults_document(self._faults.documents(), now_ms)
 
@@ -170,7 +174,7 @@ class FaultCommands:
 
     def check_cut(self, name: str) -> None:
         """Raise `BadRequest` unless the links of a node, a service or `client` can be cut."""
-        self._commands.check_method("link")
+        self._commands.dispatcher.check_permitted("link")
         node = self._supervisor.nodes.names[0]
         _, fault = self._link_fault(LinkDirection(name, node), BLOCKED)
         self._commands.engine.check_supported(fault)
@@ -253,7 +257,7 @@ class FaultCommands:
 
     def check_slow(self, params: Slow, process: Process) -> None:
         """Raise `BadRequest` unless a node or a service can be slowed in this way."""
-        self._commands.check_method("slow")
+        self._commands.dispatcher.check_permitted("slow")
         for fault in slow_faults(params, process):
             self._commands.engine.check_supported(fault)
 

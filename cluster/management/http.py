@@ -30,7 +30,7 @@ from conclave.cluster.host.event import EventLog
 from conclave.cluster.host.installation import HINT, OWN
 from conclave.cluster.host.ownership import peer_uid
 from conclave.cluster.host.refusal import with_limit
-from conclave.cluster.management.caller import command_context, sending_progress
+from conclave.cluster.methods.method import Milliseconds
 from conclave.cluster.model.document import (
     EVENT_SNAPSHOT,
     ActionsDocument,
@@ -41,8 +41,8 @@ from conclave.cluster.model.document import (
     faults_document,
 )
 from conclave.cluster.model.errors import BadRequest, ClusterError, NoSuchNode, WaitTimeout
-from conclave.cluster.model.params import Milliseconds
 from conclave.cluster.model.request_id import request_id
+from conclave.cluster.operations.caller import command_context, sending_progress
 from conclave.transport.http1 import Http1Protocol, Request, Responder
 
 T = TypeVar("T")

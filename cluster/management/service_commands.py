@@ -3,15 +3,19 @@ probes and checks."""
 
 from __future__ import annotations
 
-from typing import Any
+from typing import cast
 
-from conclave.cluster.management.commands import Commands, Result
-from conclave.cluster.management.params import (
+from conclave.cluster.members.commands import Commands
+from conclave.cluster.methods.services import (
+    AddedService,
     AddService,
+    Named,
     RecordService,
     RemoveService,
+    Replica,
     ServiceAnswers,
     ServicePromises,
+    TracedReplicas,
     TraceService,
 )
 from conclave.cluster.model.document import AnswersDocument, PromisesDocument
@@ -26,16 +30,14 @@ class ServiceCommands:
     def __init__(self, commands: Commands) -> None:
         self._services = commands.services
         self._engine = commands.engine
-        commands.register(
-            service_add=self._add,
-            service_rm=self._remove,
-            service_answers=self._answers,
-            service_record=self._record,
-            service_promises=self._promises,
-            service_trace=self._trace,
-        )
+        commands.dispatcher.handle(AddService, self._add)
+        commands.dispatcher.handle(RemoveService, self._remove)
+        commands.dispatcher.handle(ServiceAnswers, self._answers)
+        commands.dispatcher.handle(RecordService, self._record)
+        commands.dispatcher.handle(ServicePromises, self._promises)
+        commands.dispatcher.handle(TraceService, self._trace)
 
-    async def _add(self, params: AddService) -> Result:
+    async def _add(self, params: AddService) -> AddedService:
         if (permission := self._engine.permission) is not None:
             permission.check_service(params.settings.name)
             if params.settings.fresh is not None:  # the supervisor itself writes this key
@@ -44,16 +46,16 @@ class ServiceCommands:
         replicas = [_facts(service) for service in group.replicas]
         if group.plural or not replicas:
             return {"name": group.name, "port": 0, "pid": None, "replicas": replicas}
-        return replicas[0]
+        return cast("AddedService", replicas[0])
 
-    async def _remove(self, params: RemoveService) -> Result:
+    async def _remove(self, params: RemoveService) -> Named:
         await self._services.remove(self._group(params.name))
         return {"name": params.name}
 
     async def _answers(self, params: ServiceAnswers) -> AnswersDocument:
         return {"answers": self._group(params.name).answers(params.since_ms)}
 
-    async def _record(self, params: RecordService) -> Result:
+    async def _record(self, params: RecordService) -> Named:
         group = self._group(params.name)
         if params.for_ms:
             await group.record(params.for_ms, params.hold_fresh_ms)
@@ -64,7 +66,7 @@ class ServiceCommands:
     async def _promises(self, params: ServicePromises) -> PromisesDocument:
         return await self._group(params.name).promises(params.since_ms, final=params.final)
 
-    async def _trace(self, params: TraceService) -> Result:
+    async def _trace(self, params: TraceService) -> TracedReplicas:
         names = self._services.select(params.name)
         replicas = [self._services[each] for each in names if each in self._services]
         changed = [
@@ -93,5 +95,5 @@ class ServiceCommands:
         )
 
 
-def _facts(service: Service) -> dict[str, Any]:
+def _facts(service: Service) -> Replica:
     return {"name": service.name, "port": service.port, "pid": service.pid}

@@ -13,7 +13,7 @@ import psutil
 from msgspec.structs import replace
 
 from conclave.cluster.faults.fault import NewFault
-from conclave.cluster.management.params import Link
+from conclave.cluster.methods.faults import Link
 from conclave.cluster.model.document import NOT_CUT, WrongAnswer
 from conclave.cluster.model.errors import BadRequest
 from conclave.cluster.model.link_selector import LinkDirection

@@ -6,12 +6,24 @@ from itertools import chain
 
 from msgspec.structs import replace
 
-from conclave.cluster.management.commands import Commands, Result
-from conclave.cluster.management.params import CloseTrace, OpenTrace, SetTrap, Traces
+from conclave.cluster.members.commands import Commands
+from conclave.cluster.methods.services import (
+    CloseTrace,
+    Delivered,
+    DeliverTrap,
+    Named,
+    OpenedTrace,
+    OpenTrace,
+    Released,
+    ReleaseTrap,
+    SetTrap,
+    TracePaths,
+    Traces,
+    TrappedReplicas,
+)
 from conclave.cluster.model.digest import whole_hash
 from conclave.cluster.model.errors import BadRequest, Conflict, NoSuchNode
 from conclave.cluster.model.names import NAME, NODE_NAME
-from conclave.cluster.model.params import Params
 from conclave.cluster.model.point import Point, Trap, WritePattern
 
 WORD_MAX = 4_096
@@ -25,12 +37,14 @@ class TraceCommands:
         self._services = commands.services
         self._engine = commands.engine
         self._taps = commands.services.taps
-        commands.register(traces=self._paths, trace_open=self._open, trace_close=self._close)
-        commands.register(
-            trap_set=self._set_trap, trap_release=self._release_trap, trap_deliver=self._deliver
-        )
+        commands.dispatcher.handle(Traces, self._paths)
+        commands.dispatcher.handle(OpenTrace, self._open)
+        commands.dispatcher.handle(CloseTrace, self._close)
+        commands.dispatcher.handle(SetTrap, self._set_trap)
+        commands.dispatcher.handle(ReleaseTrap, self._release_trap)
+        commands.dispatcher.handle(DeliverTrap, self._deliver)
 
-    async def _paths(self, params: Traces) -> Result:
+    async def _paths(self, params: Traces) -> TracePaths:
         words = (word.strip() for selector in params.services for word in selector.split(","))
         names = [name for word in words for name in self._services.select(word)]
         await self._taps.flush()
@@ -55,17 +69,17 @@ class TraceCommands:
     def _is_traced(self, name: str) -> bool:
         return self._services.is_traced(name) if name in self._services else name in self._taps
 
-    async def _open(self, params: OpenTrace) -> Result:
+    async def _open(self, params: OpenTrace) -> OpenedTrace:
         name = self._checked(params.name)
         await self._taps.open(name, for_containers=params.containers)
         variables = self._taps.variables(name, in_container=params.containers)
         return {"name": name, "variables": variables, "path": str(self._taps.path(name))}
 
-    async def _close(self, params: CloseTrace) -> Result:
+    async def _close(self, params: CloseTrace) -> Named:
         await self._taps.close(self._checked(params.name), also_for_containers=True)
         return {"name": params.name}
 
-    async def _set_trap(self, params: SetTrap) -> Result:
+    async def _set_trap(self, params: SetTrap) -> TrappedReplicas:
         if self._engine.permission is not None:
             raise BadRequest("traps are not supported on a target", hint="conclave explore --help")
         if max(map(len, chain((params.verb, params.key), *params.writes))) > WORD_MAX:
@@ -92,12 +106,12 @@ class TraceCommands:
         await self._taps.set_trap(trap)
         return {"replicas": replicas}
 
-    async def _release_trap(self, _: Params) -> Result:
+    async def _release_trap(self, _: ReleaseTrap) -> Released:
         if (trap := self._taps.trap) is not None:
             await self._taps.set_trap(replace(trap, released=True))
         return {"released": trap is not None}
 
-    async def _deliver(self, _: Params) -> Result:
+    async def _deliver(self, _: DeliverTrap) -> Delivered:
         return {"delivered": await self._taps.proxy.deliver()}
 
     def _checked(self, name: str) -> str:

@@ -1,11 +1,10 @@
-"""Decides whether a member may start, and whether it may leave. Pure.
+"""Starts, stops and maintains the members of a running cluster, and changes its membership.
 
-    member       the one value that describes a member for these decisions
-    inspection   the part of it that only its machine shows
-    may_start    refuses a start that would found a cluster, force one, or serve without data
-    may_leave    refuses a stop or a removal that the quorum does not survive
-    releases     the rules of etcd that depend on its release
-
-`management.members.gate` asks both before each start and stop, and `diagnosis.steps` before it
-names a repair. A refusal is the error that the user gets.
+gate         decides about each start and stop, and is the only caller of the `driver`
+commands     select the nodes, check a change and record its intent
+controller   takes the steps of recorded changes, also after a restart
+steps        the steps that act on a node
+maintenance  the rules of `defrag`, `transfers` and restarts where others depend on the cluster
+upgrade      checks the release with which a member would start
+requests     sends a request to the voters
 """

@@ -71,3 +71,34 @@ def capabilities_in(target: str, *, ephemeral: bool) -> Capabilities:
         return MAINTAINED if json.loads(target)["allows_maintenance"] is True else OBSERVED
     except (ValueError, KeyError, TypeError):
         return OBSERVED
+
+
+# The capabilities that a method of the management socket may need.
+
+
+def always(_: Capabilities) -> bool:
+    return True
+
+
+def runs_members(capabilities: Capabilities) -> bool:
+    return capabilities.runs_members
+
+
+def injects_faults(capabilities: Capabilities) -> bool:
+    return capabilities.injects_faults
+
+
+def maintains(capabilities: Capabilities) -> bool:
+    return capabilities.maintains
+
+
+def repairs(capabilities: Capabilities) -> bool:
+    return capabilities.repairs
+
+
+def plans_repairs(capabilities: Capabilities) -> bool:
+    return capabilities.repairs and capabilities.plans_changes
+
+
+def needs_no_consent(capabilities: Capabilities) -> bool:
+    return not capabilities.needs_consent

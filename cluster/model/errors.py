@@ -10,6 +10,8 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any, ClassVar
 
+from conclave.cluster.model.hints import Hint
+
 USER_NAME_EMPTY = "user name is empty"
 """The end of etcd's answer to a client that names no user while authentication is on."""
 
@@ -20,11 +22,24 @@ class ClusterError(Exception):
     code: ClassVar[str] = "failed"
     exit_code: ClassVar[int] = 1
 
-    def __init__(self, message: str, *, hint: str = "", data: dict[str, Any] | None = None) -> None:
+    def __init__(
+        self, message: str, *, hint: Hint | str = "", data: dict[str, Any] | None = None
+    ) -> None:
+        """A `hint` that is a string has only prose."""
         super().__init__(message)
         self.message = message
-        self.hint = hint
+        self.advice = Hint(hint)
+        """The hint as a value. Code that passes it on, or extends it, uses this."""
         self.data = data or {}
+
+    @property
+    def hint(self) -> str:
+        """The hint as text, for people."""
+        return str(self.advice)
+
+    @hint.setter
+    def hint(self, text: str) -> None:  # LEGACY: deleted when the last caller is gone
+        self.advice = Hint(text)
 
     def document(self) -> dict[str, Any]:
         """The error as the management API answers it."""
@@ -32,6 +47,7 @@ class ClusterError(Exception):
             "code": self.code,
             "message": self.message,
             "hint": self.hint,
+            "hint_parts": self.advice.document(),
             "data": self.data,
         }
 
@@ -206,7 +222,7 @@ def error_from(document: dict[str, Any]) -> ClusterError:
     kind = _classes_by_code(ClusterError).get(str(document.get("code")), ClusterError)
     error = kind(
         str(document.get("message", "the supervisor failed")),
-        hint=str(document.get("hint", "")),
+        hint=Hint.from_document(document.get("hint_parts") or [document.get("hint", "")]),
         data=dict(document.get("data") or {}),
     )
     if isinstance(log := error.data.get("log"), list) and log:

@@ -1,6 +1,6 @@
 """What a status says about an external etcd, and what to do instead of the commands it refuses.
 
-`cluster.management.methods` says which capability each command needs. Pure.
+`cluster.methods.table` says which capability each command needs. Pure.
 """
 
 from __future__ import annotations
@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 from conclave.cluster.model.capabilities import Capabilities, capabilities_of
 from conclave.cluster.model.errors import BadRequest, Degraded, Unsafe
+from conclave.cluster.model.hints import Hint, command, then
 from conclave.cluster.model.node_choice import without_objected
 
 if TYPE_CHECKING:
@@ -19,14 +20,14 @@ MEMBERS: Final = "conclave does not manage the members of an external etcd"
 DATA: Final = "an external etcd has no saved states"
 RECONFIGURATION: Final = "follow 'Runtime reconfiguration' in etcd's operations guide"
 RECOVERY: Final = "follow 'Disaster recovery' in etcd's operations guide (etcdutl snapshot restore)"
-PROCEDURES: Final[Mapping[str, tuple[str, str]]] = {
+PROCEDURES: Final[Mapping[str, tuple[str, Hint]]] = {
     **{
-        verb: (MEMBERS, f"{RECONFIGURATION} (etcdctl member {verb})")
+        verb: (MEMBERS, Hint(f"{RECONFIGURATION} (etcdctl member {verb})"))
         for verb in ("add", "promote", "remove")
     },
-    "reconfigure": (MEMBERS, "change their flags, then conclave restart all --rolling"),
-    "save": (DATA, "conclave snapshot save FILE"),
-    "restore": (DATA, "conclave snapshot restore FILE"),
+    "reconfigure": (MEMBERS, then("change their flags", command("restart", "all", rolling=True))),
+    "save": (DATA, command("snapshot.save", "FILE")),
+    "restore": (DATA, command("snapshot.restore", "FILE")),
 }
 """Commands that a connected cluster never permits, each with the reason and a hint."""
 NOT_ON_TARGETS: Final[Mapping[str, str]] = {

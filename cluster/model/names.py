@@ -4,6 +4,9 @@ from __future__ import annotations
 
 import re
 
+NODES_MAX = 16
+"""A node's status page has this many slots. It is also more than one host can use."""
+
 NAME = re.compile(r"[a-z0-9][a-z0-9_-]{0,31}")
 """Of a cluster or a service."""
 NODE_NAME = re.compile(r"n[1-9][0-9]{0,3}")

@@ -70,7 +70,7 @@ from conclave.cluster.host.places import (
 from conclave.cluster.model.capabilities import Capabilities, capabilities_in
 from conclave.cluster.model.document import OpenTo
 from conclave.cluster.model.errors import BadRequest, Conflict
-from conclave.cluster.model.names import NAME, NODE_NAME, node_number
+from conclave.cluster.model.names import NAME, NODE_NAME, NODES_MAX, node_number
 from conclave.cluster.model.state import RestartPolicy
 from conclave.cluster.settings import backups
 from conclave.cluster.settings.limits import ClusterLimits, check_types, require_text
@@ -86,8 +86,6 @@ from conclave.cluster.settings.reach import (
 from conclave.cluster.settings.tls import PLAIN, ClusterTls
 
 FORMAT_VERSION = 3
-NODES_MAX = 16
-"""A node's status page has this many slots. It is also more than one host can use."""
 ANY_PORTS = -1
 """Value of `port_base`: any free block, whatever ports the cluster had before."""
 OF_SEED_STATE = ("seed_at", "seed_revision", "seed_history")
@@ -517,12 +515,12 @@ class ClusterPaths:
 
     @property
     def changes(self) -> Path:
-        """Exists while a membership change is unfinished (`cluster.operations.members.change`)."""
+        """Exists while a membership change is unfinished (`cluster.members.changes.change`)."""
         return self.saved / ".changes.json"
 
     @property
     def aside(self) -> Path:
-        """The data that was set aside (`cluster.operations.stores.aside`)."""
+        """The data that was set aside (`cluster.resources.aside`)."""
         return self.data / "removed"
 
     def removed(self, node: str, member_id: int) -> Path:

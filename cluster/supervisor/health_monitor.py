@@ -18,7 +18,6 @@ from itertools import combinations
 from math import inf
 from typing import Any, Protocol
 
-from conclave.cluster.diagnosis.steps.situation import Situation
 from conclave.cluster.host.event import EventLog
 from conclave.cluster.model.document import (
     BackupsDocument,
@@ -27,6 +26,7 @@ from conclave.cluster.model.document import (
     HealthWarning,
 )
 from conclave.cluster.model.state import State
+from conclave.cluster.repair.plan.situation import Situation
 from conclave.cluster.settings.config import ClusterConfig
 from conclave.cluster.supervisor.health import ClusterFacts, Limits, MemberFacts, judge, of_members
 from conclave.cluster.supervisor.health_disks import EVERY_S, Disks

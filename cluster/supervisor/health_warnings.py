@@ -6,7 +6,7 @@
     mixed-versions         the members run different versions of etcd
     backup-checksums-only  the last verification had no key for the encrypted backups
 
-`cluster.management.repair` has two more, about automatic repairs.
+`cluster.repair` has two more, about automatic repairs.
 A fact that was not seen causes no warning. A warning changes the state only in `strictly`.
 """
 
@@ -19,7 +19,6 @@ from typing import Final, NamedTuple
 
 from conclave.cluster.diagnosis.finding import percent
 from conclave.cluster.diagnosis.space import HALF_FULL, NEARLY_FULL
-from conclave.cluster.diagnosis.steps.situation import Space
 from conclave.cluster.model.backup import Verification
 from conclave.cluster.model.document import (
     HealthDocument,
@@ -28,6 +27,7 @@ from conclave.cluster.model.document import (
     WarningCode,
 )
 from conclave.cluster.model.expiry import Expiry
+from conclave.cluster.repair.plan.situation import Space
 from conclave.wording import counted, format_size, listed
 
 LOW_FRACTION: Final = 0.1

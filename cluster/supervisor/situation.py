@@ -6,15 +6,15 @@ from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from typing import Final
 
-from conclave.cluster.diagnosis.steps.choice import OF_SPACE, Step, next_steps
-from conclave.cluster.diagnosis.steps.hints import Hints
-from conclave.cluster.diagnosis.steps.situation import Situation, Space
-from conclave.cluster.members.may_start import loss_of
-from conclave.cluster.members.member import Condition, Member
+from conclave.cluster.members.rules.may_start import loss_of
+from conclave.cluster.members.rules.member import Condition, Member
 from conclave.cluster.model.document import HealthDocument, HealthReason, MemberHealth, exit_reason
 from conclave.cluster.model.hints import NOSPACE
 from conclave.cluster.model.state import State
 from conclave.cluster.process.restart_policy import ExitClass
+from conclave.cluster.repair.plan.choice import OF_SPACE, Step, next_steps
+from conclave.cluster.repair.plan.hints import Hints
+from conclave.cluster.repair.plan.situation import Situation, Space
 from conclave.cluster.supervisor.exit_cause import FAILPOINT
 from conclave.cluster.supervisor.health import ClusterFacts, alarms_of
 from conclave.cluster.supervisor.health_warnings import Outlook, nearly_full

@@ -11,8 +11,6 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from math import inf
 
-from conclave.cluster.diagnosis.steps.choice import next_steps
-from conclave.cluster.diagnosis.steps.hints import Hints
 from conclave.cluster.host.installation import OWN
 from conclave.cluster.model.document import (
     LEADER_SCHEMA,
@@ -31,6 +29,8 @@ from conclave.cluster.model.document import (
 from conclave.cluster.model.state import DOWN, State
 from conclave.cluster.process.restart_policy import ExitClass
 from conclave.cluster.process.usage import NOTHING, Usage
+from conclave.cluster.repair.plan.choice import next_steps
+from conclave.cluster.repair.plan.hints import Hints
 from conclave.cluster.settings.config import ClusterConfig, ClusterPaths
 from conclave.cluster.settings.engine_defaults import chosen_limits
 from conclave.cluster.supervisor.health import disk_stalled_ms

@@ -28,7 +28,7 @@ from conclave.cluster.host.deadline import Deadline
 from conclave.cluster.host.event import EventLog
 from conclave.cluster.host.installation import OWN
 from conclave.cluster.host.refusal import limit_behind, with_limit
-from conclave.cluster.members.inspection import Inspection
+from conclave.cluster.members.rules.inspection import Inspection
 from conclave.cluster.model.document import Exit, HealthDocument
 from conclave.cluster.model.errors import Conflict, WaitTimeout
 from conclave.cluster.model.state import State

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Protocol
 
 from conclave.cluster.diagnosis.sample import FullPort
-from conclave.cluster.members.inspection import Inspection
+from conclave.cluster.members.rules.inspection import Inspection
 from conclave.cluster.model.names import node_number
 from conclave.cluster.model.quorum import quorum_of
 from conclave.cluster.model.state import State

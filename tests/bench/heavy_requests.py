@@ -24,7 +24,7 @@ from conclave.node.client.etcd_client import EtcdClient
 from conclave.node.proto import rpc
 from tests.bench.compare import Row, paired_row, rendered
 from tests.bench.parts.side import ConclaveSide, EtcdSide, Side
-from tests.stalls.client import KV, Client, LoadFailed, Watchers
+from tests.sequences.stalls.client import KV, Client, LoadFailed, Watchers
 from tests.support.etcd_cluster import newest_etcd
 from tests.support.large_requests import field, nested_txn
 

@@ -72,7 +72,7 @@ def run(cluster: LiveCluster, source: str, keys: int) -> tuple[Cost, Cost]:
         argument = str(client.status().header.revision)
         if source == "--from":
             argument = str(cluster.home.directory / "backup.db")
-            cluster.client.save_snapshot(argument)
+            cluster.client.snapshot_save(argument)
         client.delete_range(rpc.DeleteRangeRequest(key=b"app/", range_end=b"app0"))
     return loaded, cost_of(cluster, restore)
 

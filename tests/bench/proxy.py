@@ -105,7 +105,7 @@ class Bench:
         self._rounds = rounds
         self._seconds = seconds
         self._direct = client.status()["endpoints"]
-        self._traced = client.open_trace(TAP)["variables"]["CONCLAVE_ENDPOINTS"].split(",")
+        self._traced = client.trace_open(TAP)["variables"]["CONCLAVE_ENDPOINTS"].split(",")
         self._proxy = psutil.Process(proxy_pids(client)[-1])
 
     def latency(self) -> Iterator[Result]:

@@ -40,7 +40,7 @@ def test_option_out_of_range_is_refused(option: str, capsys: pytest.CaptureFixtu
 def test_loads_pass_the_proxy_and_fail_without_a_member(tmp_path: Path) -> None:
     with running_cluster(tmp_path, "paced", 1) as cluster:
         before = proxy_pids(cluster.client)
-        tap = cluster.client.open_trace("load")
+        tap = cluster.client.trace_open("load")
         endpoints = tap["variables"]["CONCLAVE_ENDPOINTS"].split(",")
 
         rate = run_paced(endpoints, 4 * PUTS_PER_SESSION, 0.5, sessions=True)

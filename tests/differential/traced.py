@@ -17,7 +17,7 @@ TAP = "differential"
 
 def traced_endpoints(cluster: LiveCluster) -> list[str]:
     """Open a tap, and return its endpoints in the order of the members."""
-    endpoints: str = cluster.client.open_trace(TAP)["variables"]["CONCLAVE_ENDPOINTS"]
+    endpoints: str = cluster.client.trace_open(TAP)["variables"]["CONCLAVE_ENDPOINTS"]
     return endpoints.split(",")
 
 

@@ -78,7 +78,9 @@ def test_commands_of_a_page_do_what_it_shows(tmp_path: Path, page: Path) -> None
 
 def test_only_the_known_guides_have_no_commands() -> None:
     untyped = {page.stem for page in ROOT.glob("docs/guide/*.md") if page not in PAGES}
-    needs_hosts = {"external-repairs"}  # tests/e2e/test_connect_kubeadm.py has its commands
+    needs_hosts = {
+        "external-repairs"
+    }  # tests/e2e/connected/test_connect_kubeadm.py has its commands
 
     assert untyped - OWN_TESTS == {"races", "reading-a-report", "troubleshooting", *needs_hosts}
 

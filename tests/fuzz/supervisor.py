@@ -24,15 +24,15 @@ from conclave.cluster.host.event import EventLog, read_events
 from conclave.cluster.management import condition
 from conclave.cluster.management.actions import Actions
 from conclave.cluster.management.cluster_commands import ClusterCommands
-from conclave.cluster.management.commands import Commands
-from conclave.cluster.management.data.disk_loss import DiskLoss
 from conclave.cluster.management.fault_commands import FaultCommands
 from conclave.cluster.management.http import ManagementSocket
-from conclave.cluster.management.members.gate import Gate
-from conclave.cluster.management.members.maintenance import Maintenance
-from conclave.cluster.management.members.transfers import Transfers
-from conclave.cluster.management.process_commands import ProcessCommands
 from conclave.cluster.management.service_commands import ServiceCommands
+from conclave.cluster.members.commands import Commands
+from conclave.cluster.members.disk_loss import DiskLoss
+from conclave.cluster.members.gate import Gate
+from conclave.cluster.members.maintenance import Maintenance
+from conclave.cluster.members.process_commands import ProcessCommands
+from conclave.cluster.members.transfers import Transfers
 from conclave.cluster.model.document import HealthDocument, HistoryDocument, StatusDocument
 from conclave.cluster.model.errors import BadRequest, Conflict, NoSuchNode, StartFailed
 from conclave.cluster.model.link_selector import resolve_links

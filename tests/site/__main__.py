@@ -10,7 +10,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from tests.operations.sequence import ROOT, SANDBOX
+from tests.sequences.operations.sequence import ROOT, SANDBOX
 from tests.site import cgroups
 from tests.site.requirements import search_path, unmet_requirements
 

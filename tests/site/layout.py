@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from tests.operations.shell import WORK
+from tests.sequences.operations.shell import WORK
 
 NETWORK = "192.0.2"
 """Reserved for documentation. The site has no route to any other network."""

@@ -1,4 +1,4 @@
-"""The machines of a site, for the sequences of `tests/operations/members`.
+"""The machines of a site, for the sequences of `tests/sequences/operations/members`.
 
 | source of the configuration | layout                                           |
 | flags                       | kubeadm: a static pod                            |
@@ -9,10 +9,10 @@
 import json
 from shlex import quote
 
-from tests.operations.members import steps
-from tests.operations.members.machines import FORCE, Machines, Settings, spelled, written
-from tests.operations.members.plan import Setup, Source
-from tests.operations.shell import WORK, Shell
+from tests.sequences.operations.members import steps
+from tests.sequences.operations.members.machines import FORCE, Machines, Settings, spelled, written
+from tests.sequences.operations.members.plan import Setup, Source
+from tests.sequences.operations.shell import WORK, Shell
 from tests.site.images import REPOSITORY
 from tests.site.layout import PKI, SSH_CONFIG, address_of
 

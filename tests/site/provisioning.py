@@ -6,8 +6,8 @@ import subprocess
 import uuid
 from pathlib import Path
 
-from tests.operations.sandbox import certificates
-from tests.operations.shell import WORK
+from tests.sequences.operations.sandbox import certificates
+from tests.sequences.operations.shell import WORK
 from tests.site.images import write_image
 from tests.site.layout import OPERATOR, PKI, SHARED, SSH_CONFIG, address_of, root_of
 from tests.site.requirements import OF_CONTAINERD, OF_KUBERNETES

@@ -25,7 +25,8 @@ import psutil
 
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.model.errors import ClusterError, WaitTimeout
-from conclave.cluster.settings.config import NODES_MAX, ClusterConfig, paths_of
+from conclave.cluster.model.names import NODES_MAX
+from conclave.cluster.settings.config import ClusterConfig, paths_of
 from tests.support.ports import free_block
 from tests.support.process_end import wait_ended
 

@@ -59,7 +59,7 @@ class Port:
 
 def ports_of(cluster: LiveCluster, **settings: Any) -> list[Port]:
     """The port of n1, and the proxy's port for it."""
-    traced = cluster.client.open_trace("app")["variables"]["ETCDCTL_ENDPOINTS"].split(",")[0]
+    traced = cluster.client.trace_open("app")["variables"]["ETCDCTL_ENDPOINTS"].split(",")[0]
     return [
         replace(Port(each, cluster.tls), **settings) for each in (cluster.endpoint("n1"), traced)
     ]

@@ -4,7 +4,7 @@ import shutil
 
 import pytest
 
-from conclave.cluster.operations.params import key_params
+from conclave.cluster.methods.data import key_params
 from conclave.node.client.etcd_client import EtcdClient
 from conclave.node.proto import rpc
 
@@ -29,7 +29,7 @@ def follow(cluster, hint):
 
 
 def client_of(cluster):
-    endpoint, token = cluster.node(cluster.leader)["client"], cluster.client.token()
+    endpoint, token = cluster.node(cluster.leader)["client"], cluster.client.token()["token"]
     return EtcdClient([endpoint], tls=cluster.tls, token=token, timeout_s=30)
 
 

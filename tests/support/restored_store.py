@@ -2,10 +2,10 @@
 
 import pytest
 
+from conclave.cluster.keys import jobs
+from conclave.cluster.methods.data import RestoreKeys
 from conclave.cluster.model.errors import Conflict, PartlyDone
-from conclave.cluster.operations import jobs
 from conclave.cluster.operations.access import Access
-from conclave.cluster.operations.params import RestoreKeys
 from conclave.node.client.etcd_client import EtcdClient
 from conclave.node.machine.interval import prefix_range
 from conclave.node.proto import rpc

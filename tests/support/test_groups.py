@@ -117,10 +117,10 @@ def test_quick_run_skips_files_of_slow_tests_and_each_property_test(tmp_path: Pa
     ("path", "group"),
     [
         ("tests/docs/test_guides.py", "pages"),
-        ("tests/e2e/test_explore_ci.py", "searches"),
+        ("tests/e2e/searches/test_explore_ci.py", "searches"),
         ("tests/tools/drill/run/test_runner.py", "drills"),
         ("tests/tools/scenario/run/test_perform.py", "drills"),
-        ("tests/e2e/test_failover.py", "clusters"),
+        ("tests/e2e/faults/test_failover.py", "clusters"),
     ],
 )
 def test_needs_decide_before_the_path(path: str, group: str) -> None:

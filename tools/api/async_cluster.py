@@ -183,7 +183,7 @@ class AsyncCluster:
 
     async def select(self, selector: str) -> list[str]:
         """The nodes that currently match a selector."""
-        return await in_thread(lambda: self.blocking.client.resolve(selector))
+        return await in_thread(lambda: self.blocking.client.resolve(selector)["resolved"])
 
     async def endpoints(self) -> list[str]:
         """The client endpoint of each node: host:port, or https://host:port with TLS."""

@@ -28,7 +28,10 @@ from typing import TYPE_CHECKING, Any, Self, TypeVar
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.client.launch import launch
 from conclave.cluster.client.stored import usual_size
+from conclave.cluster.entry.operations import Operations, flush_changes_into
 from conclave.cluster.host.log_file import last_lines
+from conclave.cluster.methods.data import ReadKeys, RestoreKeys, RestoreSnapshot, key_params
+from conclave.cluster.methods.method import parse_params
 from conclave.cluster.model.backup import (
     LATEST,
     Period,
@@ -57,13 +60,10 @@ from conclave.cluster.model.errors import BadRequest, NoSuchNode, NotRunning, Wa
 from conclave.cluster.model.external import known_endpoints
 from conclave.cluster.model.link_selector import is_link
 from conclave.cluster.model.moment import pinned, with_zone
-from conclave.cluster.model.params import parse_params
 from conclave.cluster.model.reconfigured import Reconfigured
 from conclave.cluster.model.recovery import Recovery
 from conclave.cluster.model.repair import AutoRepairDocument, RepairDocument
 from conclave.cluster.model.restored_keys import RestoredKeys
-from conclave.cluster.operations.entry import Operations, flush_changes_into
-from conclave.cluster.operations.params import ReadKeys, RestoreKeys, RestoreSnapshot, key_params
 from conclave.cluster.settings.engine_defaults import default_config
 from conclave.cluster.settings.variables import program_variables
 from conclave.tools.api.diagnostics import with_diagnostics
@@ -192,7 +192,7 @@ class Cluster(Nodes):
 
     def select(self, selector: str) -> list[NodeHandle]:
         """The nodes that currently match a selector."""
-        return [NodeHandle(self.client, name) for name in self.client.resolve(selector)]
+        return [NodeHandle(self.client, name) for name in self.client.resolve(selector)["resolved"]]
 
     @property
     def leader(self) -> NodeHandle:
@@ -370,7 +370,7 @@ class Cluster(Nodes):
 
     def logs(self, nodes: str = "all", *, lines: int = LOG_LINES) -> dict[str, list[str]]:
         """The last lines of each node's log."""
-        paths = self.client.logs([nodes])
+        paths = self.client.logs([nodes])["paths"]
         return {name: last_lines(Path(path), lines) for name, path in paths.items()}
 
     # Faults, besides those of `Nodes`.
@@ -532,18 +532,20 @@ class Cluster(Nodes):
         Raises:
             Degraded: there is no quorum. The file is written, and `data` has the result.
         """
-        state = _state(at, revision, history, identity) | (
-            {"source": _backup(source)} if source else {}
+        return self.client.snapshot_save(
+            _absolute(path),
+            compress=compress,
+            source=_backup(source) if source else None,
+            **_state(at, revision, history, identity),
         )
-        return self.client.save_snapshot(_absolute(path), compress=compress, **state)
 
     def snapshots(self, directory: str | os.PathLike[str] | None = None) -> list[SnapshotRow]:
         """The scheduled backups, as `conclave snapshot ls`. The newest is last."""
-        return self.client.snapshots(_directory(directory))["snapshots"]
+        return self.client.snapshot_list(_directory(directory))["snapshots"]
 
     def backup_periods(self, directory: str | os.PathLike[str] | None = None) -> list[Period]:
         """The periods of which each revision can be restored, as `conclave snapshot ls`."""
-        return self.client.snapshots(_directory(directory))["periods"]
+        return self.client.snapshot_list(_directory(directory))["periods"]
 
     def verify_snapshots(
         self,
@@ -557,7 +559,7 @@ class Cluster(Nodes):
             PartlyDone: a file is damaged or missing. `data` has the result, with its `problems`.
         """
         key = _absolute(identity) if identity else None
-        return self.client.verify_snapshots(_directory(directory), key)
+        return self.client.snapshot_verify(_directory(directory), key)
 
     def snapshot_status(
         self,
@@ -732,11 +734,11 @@ class Cluster(Nodes):
 
     def pause_repairs(self, *, for_: Duration | None = None) -> AutoRepairDocument:
         """Pause `auto_repair` for a time, or until `resume_repairs`."""
-        return self.client.pause_repairs(for_ms=None if for_ is None else milliseconds(for_))
+        return self.client.repair_pause(for_ms=None if for_ is None else milliseconds(for_))
 
     def resume_repairs(self) -> AutoRepairDocument:
         """End that pause, and retry the steps that were given up."""
-        return self.client.resume_repairs()
+        return self.client.repair_resume()
 
     def reset(self) -> Self:
         """Remove all faults, start all nodes and delete all keys. Only the history remains."""
@@ -857,20 +859,20 @@ class Cluster(Nodes):
 
         with with_diagnostics(self.client):
             client = self.client.within(seconds(timeout))
-            return compare(client.status(), seconds(timeout), client.token())
+            return compare(client.status(), seconds(timeout), client.token()["token"])
 
     def compact(self, revision: int | None = None, *, timeout: Duration | None = None) -> int:
         """Compact the history up to a revision, by default the latest, and return that revision.
         Watches from an older revision are then rejected."""
-        return self.client.compact(revision, timeout_ms=maybe_milliseconds(timeout))
+        return self.client.compact(revision, timeout_ms=maybe_milliseconds(timeout))["revision"]
 
     def alarms(self) -> list[Alarm]:
         """The active alarms, each with the `member` that raised it."""
-        return self.client.alarms()
+        return self.client.alarm_list()["alarms"]
 
     def disarm(self, *, force: bool = False) -> Self:
         """Disarm the alarms. Without `force`, a full or corrupt database raises `Conflict`."""
-        self.client.disarm(force=force)
+        self.client.alarm_disarm(force=force)
         return self
 
     def clear(self) -> Self:
@@ -878,7 +880,7 @@ class Cluster(Nodes):
         reset."""
         from conclave.cluster.client.contents import clear
 
-        clear(self.status(), self.client.token())
+        clear(self.status(), self.client.token()["token"])
         return self
 
 

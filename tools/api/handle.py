@@ -201,10 +201,10 @@ class Nodes:
         changed = self.client.slow(
             [nodes],
             cpu=cpu,
-            fsync_ms=None if fsync is None else 1e3 * seconds(fsync),
+            fsync_ms=0.0 if fsync is None else 1e3 * seconds(fsync),
             disk=disk,
-            clock_ms=maybe_milliseconds(clock),
-            clock_rate=clock_rate,
+            clock_ms=maybe_milliseconds(clock) or 0,
+            clock_rate=1.0 if clock_rate is None else clock_rate,
             for_ms=maybe_milliseconds(for_),
         )
         return fault_of(self.client, changed)
@@ -221,11 +221,11 @@ class Nodes:
     ) -> Fault:
         """Make nodes fail or sleep at a failpoint, a named place in their code."""
         changed = self.client.failpoint(
-            [nodes],
             point,
+            [nodes],
             action,
-            sleep_ms=maybe_milliseconds(sleep),
-            count=count,
+            sleep_ms=maybe_milliseconds(sleep) or 0,
+            count=count or 0,
             for_ms=maybe_milliseconds(for_),
         )
         return fault_of(self.client, changed)
@@ -321,7 +321,7 @@ class NodeHandle(ProcessHandle):
     @property
     def log(self) -> Path:
         """The path to the node's log file."""
-        return Path(self.client.logs([self.name])[self.name])
+        return Path(self.client.logs([self.name])["paths"][self.name])
 
     def mark_log(self) -> int:
         """The current end position of the log, for `wait_log`."""

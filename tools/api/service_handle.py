@@ -89,7 +89,7 @@ class ServiceHandle(ProcessHandle):
         """Stop the service and remove it from the cluster."""
         if self._last is None:
             self._last = self.status()
-            self.client.remove_service(self.name)
+            self.client.service_rm(self.name)
 
     def __enter__(self) -> Self:
         return self

@@ -46,7 +46,7 @@ def check_wipes(names: list[str], allow_data_loss: bool) -> None:
         Conflict: one has the only copy of writes that its scheduled backups should have.
     """
     if names := list(filter(has_backups, names)):
-        from conclave.cluster.operations.inspection import prepare_wipe  # most clusters have none
+        from conclave.cluster.entry.inspection import prepare_wipe  # most clusters have none
 
         for name in names:
             prepare_wipe(name, allow_data_loss=allow_data_loss)

@@ -207,7 +207,7 @@ def launch_cluster(
         level: the verbosity from which the phases are printed.
     """
     if config.seed_path:
-        from conclave.cluster.operations.entry import flush_changes_into
+        from conclave.cluster.entry.operations import flush_changes_into
 
         flush_changes_into(config.seed_path, times=config.seed_at is not None)
     launched = Launch()

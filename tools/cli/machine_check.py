@@ -26,6 +26,7 @@ from conclave import syscalls
 from conclave.cluster.client.client import ClusterClient, KnownCluster
 from conclave.cluster.client.patience import Unresponsive
 from conclave.cluster.directories import wiped
+from conclave.cluster.entry.inspection import stores_set_aside
 from conclave.cluster.host.disk_hints import cluster_at, or_elsewhere
 from conclave.cluster.host.places import HOMELESS, SOCKET_PATH_MAX
 from conclave.cluster.host.refusal import LIMITS, Limit, free_space, unusable, with_limit
@@ -36,7 +37,6 @@ from conclave.cluster.model.errors import (
     StartFailed,
     Unreachable,
 )
-from conclave.cluster.operations.inspection import stores_set_aside
 from conclave.cluster.resources.ports import recall
 from conclave.cluster.settings.config import ClusterConfig, load, open_to, reach_of
 from conclave.cluster.settings.reach import is_known

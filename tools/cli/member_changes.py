@@ -57,7 +57,7 @@ def changing(session: Session, command: str, user: str | None) -> Iterator[None]
         session.fail(failure)
         raise
     except NotRunning as error:
-        from conclave.cluster.operations.inspection import unfinished_changes  # rarely needed
+        from conclave.cluster.entry.inspection import unfinished_changes  # rarely needed
 
         changes = ", ".join(unfinished_changes(client.name))
         if changes and not isinstance(error, Unreachable):

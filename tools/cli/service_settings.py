@@ -86,7 +86,7 @@ def start_services(
             continue
         try:
             if other:
-                client.remove_service(name)
+                client.service_rm(name)
             if settings is not None and (other or name not in rows):
                 client.add_service(settings)
             else:

@@ -8,10 +8,11 @@ import time
 from collections.abc import Collection, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.host.trace_file import trace_path
+from conclave.cluster.methods.services import OpenedTrace
 from conclave.cluster.model.document import StatusDocument, service_rows
 from conclave.cluster.model.errors import ClusterError, Conflict
 from conclave.tools.cli.framework.session import Session
@@ -50,7 +51,7 @@ def traced_command(
             yield tap["variables"] | {TRACED: status["cluster"]}
         finally:
             with suppress(ClusterError):  # the command may have stopped the cluster
-                client.close_trace(tap["name"])
+                client.trace_close(tap["name"])
 
 
 @contextmanager
@@ -77,19 +78,19 @@ def printed_trace(
 
 def _open_free(
     client: ClusterClient, first: str, used: Collection[str], stack: ExitStack
-) -> dict[str, Any]:
+) -> OpenedTrace:
     """Open the first tap that no other `conclave run` uses. Each locks its trace's directory."""
     for name in (first, *(f"{first}{number}" for number in range(2, NAMES_MAX + 1))):
         if name in used:
             continue
-        directory = os.open(Path(client.open_trace(name)["path"]).parent, os.O_RDONLY)
+        directory = os.open(Path(client.trace_open(name)["path"]).parent, os.O_RDONLY)
         stack.callback(os.close, directory)
         with suppress(OSError):  # a file system without locks for directories, such as NFS
             try:
                 fcntl.flock(directory, fcntl.LOCK_EX | fcntl.LOCK_NB)
             except BlockingIOError:
                 continue
-        return client.open_trace(name)  # again: the last holder of the lock may have closed it
+        return client.trace_open(name)  # again: the last holder of the lock may have closed it
     raise Conflict(
         f"{NAMES_MAX} commands are already being traced", hint=f"conclave trace {first} --close"
     )

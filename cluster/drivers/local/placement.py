@@ -7,16 +7,16 @@ from collections.abc import Callable
 from typing import Final
 
 from conclave.cluster.host.deadline import Deadline
-from conclave.cluster.management.data.placement import Placement
-from conclave.cluster.management.registry import NodeRegistry
+from conclave.cluster.members.registry import NodeRegistry
 from conclave.cluster.model.errors import ClusterError, WaitTimeout
 from conclave.cluster.model.recovery import Replaced
 from conclave.cluster.model.state import State
-from conclave.cluster.operations.stores import intent
-from conclave.cluster.operations.stores.intent import Intent
-from conclave.cluster.operations.stores.next_step import Actual
-from conclave.cluster.operations.stores.rescue import rescue
 from conclave.cluster.settings.config import ClusterPaths
+from conclave.cluster.stores import intent
+from conclave.cluster.stores.contents.rescue import rescue
+from conclave.cluster.stores.intent import Intent
+from conclave.cluster.stores.next_step import Actual
+from conclave.cluster.stores.placement import Placement
 from conclave.cluster.supervisor.supervisor import Supervisor
 from conclave.cluster.supervisor.table import Node
 

@@ -9,13 +9,13 @@ from typing import Final
 from conclave.cluster.directories.space import check_room
 from conclave.cluster.drivers.local.retirement import Retirement
 from conclave.cluster.host.deadline import Deadline
-from conclave.cluster.management.members.gate import Gate
-from conclave.cluster.management.members.requests import COMING, Requests
-from conclave.cluster.management.members.steps import STARTS_MAX, Steps
-from conclave.cluster.management.registry import NodeRegistry
+from conclave.cluster.members.changes.next_step import Actual, Progress
+from conclave.cluster.members.changes.steps import STARTS_MAX, Steps
+from conclave.cluster.members.gate import Gate
+from conclave.cluster.members.registry import NodeRegistry
+from conclave.cluster.members.requests import COMING, Requests
 from conclave.cluster.model.errors import ClusterError
 from conclave.cluster.model.state import DOWN, State
-from conclave.cluster.operations.members.next_step import Actual, Progress
 from conclave.cluster.process.restart_policy import ExitClass
 from conclave.cluster.supervisor.donor import choose_donor
 from conclave.cluster.supervisor.supervisor import Supervisor

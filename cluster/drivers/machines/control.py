@@ -17,9 +17,9 @@ from pathlib import Path
 from tempfile import TemporaryFile
 from typing import IO, Any, Final
 
-from conclave.cluster.diagnosis.steps.etcd_crash import CRASH_LINES, store_fault
 from conclave.cluster.drivers.machines import scripts
 from conclave.cluster.drivers.machines.archive import pack, unpack
+from conclave.cluster.engine.etcd_crash import CRASH_LINES, store_fault
 from conclave.cluster.engine.external.machine import Machine
 from conclave.cluster.host.log_file import last_lines, plain_lines, size_of
 from conclave.cluster.host.ownership import make_folder

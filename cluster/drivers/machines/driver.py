@@ -20,10 +20,10 @@ from conclave.cluster.engine.external.evidence import NEVER, PolledMember
 from conclave.cluster.engine.external.tracker import Tracker
 from conclave.cluster.engine.own import Fork
 from conclave.cluster.host.deadline import Deadline
-from conclave.cluster.management.members.driver import Driver
-from conclave.cluster.management.members.requests import Requests
-from conclave.cluster.management.members.upgrade import check_release
-from conclave.cluster.members.inspection import Inspection
+from conclave.cluster.members.driver import Driver
+from conclave.cluster.members.requests import Requests
+from conclave.cluster.members.rules.inspection import Inspection
+from conclave.cluster.members.settings.upgrade import check_release
 from conclave.cluster.model.errors import ClusterError, Conflict, StartFailed, Unsafe, WaitTimeout
 from conclave.cluster.model.state import State
 from conclave.cluster.process.attendant import STILL_RUNS

@@ -11,9 +11,9 @@ import msgspec
 from conclave.cluster.drivers.last_seen import Seen
 from conclave.cluster.drivers.machines.probe import Answers
 from conclave.cluster.drivers.machines.setup import Setup
-from conclave.cluster.engine.stores.etcd_log import ids_in
-from conclave.cluster.members.inspection import Inspection, Store
-from conclave.cluster.members.releases import minor_of
+from conclave.cluster.engine.etcd_log import ids_in
+from conclave.cluster.members.rules.inspection import Inspection, Store
+from conclave.cluster.members.rules.releases import minor_of
 from conclave.cluster.model.errors import ClusterError, Conflict
 from conclave.cluster.process.attendant import NO_ANSWER
 from conclave.wording import listed

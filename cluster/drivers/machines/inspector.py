@@ -12,7 +12,7 @@ from conclave.cluster.drivers.machines.findings import Findings
 from conclave.cluster.drivers.machines.probe import Answers, guard, probe
 from conclave.cluster.drivers.machines.setup import setup_of
 from conclave.cluster.engine.external.engine import ExternalEngine
-from conclave.cluster.members.inspection import Inspection
+from conclave.cluster.members.rules.inspection import Inspection
 from conclave.cluster.model.errors import BadRequest, ClusterError
 from conclave.cluster.settings.config import ClusterPaths
 

@@ -25,19 +25,19 @@ from conclave.cluster.drivers.machines.room import check_space, store_of
 from conclave.cluster.engine.external.engine import ConnectedEngine
 from conclave.cluster.engine.external.tracker import Tracker
 from conclave.cluster.engine.external.view import database_of
-from conclave.cluster.engine.stores.etcd import DATABASE
 from conclave.cluster.host.log_file import size_of
-from conclave.cluster.management.data.placement import Placement
-from conclave.cluster.management.members.gate import Gate
-from conclave.cluster.management.registry import NodeRegistry
-from conclave.cluster.members.inspection import Inspection
+from conclave.cluster.members.gate import Gate
+from conclave.cluster.members.registry import NodeRegistry
+from conclave.cluster.members.rules.inspection import Inspection
 from conclave.cluster.model.errors import ClusterError, Unsafe
 from conclave.cluster.model.quorum import quorum_of
 from conclave.cluster.model.recovery import Replaced
-from conclave.cluster.operations.stores import intent
-from conclave.cluster.operations.stores.intent import Intent
-from conclave.cluster.operations.stores.next_step import Actual
 from conclave.cluster.settings.config import ClusterPaths, Identity
+from conclave.cluster.stores import intent
+from conclave.cluster.stores.formats.etcd import DATABASE
+from conclave.cluster.stores.intent import Intent
+from conclave.cluster.stores.next_step import Actual
+from conclave.cluster.stores.placement import Placement
 from conclave.cluster.supervisor.supervisor import Supervisor
 from conclave.wording import command_for
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 from conclave.cluster.drivers.machines import scripts
 from conclave.cluster.drivers.machines.driver import MachineDriver
 from conclave.cluster.engine.external.engine import ConnectedEngine
-from conclave.cluster.management.commands import Commands
-from conclave.cluster.management.members.commands import MemberCommands
-from conclave.cluster.management.params import Plan
+from conclave.cluster.members.changes.commands import MemberCommands
+from conclave.cluster.members.commands import Commands
+from conclave.cluster.methods.members import Plan
 from conclave.cluster.model.machine_plan import MachinePlan, PlannedStep
 
 
@@ -25,7 +25,7 @@ class Plans:
         self._engine = engine
         self._driver = driver
         self._members = members
-        commands.register(plan=self._plan)
+        commands.dispatcher.handle(Plan, self._plan)
 
     async def _plan(self, params: Plan) -> MachinePlan:
         await self._driver.refresh()

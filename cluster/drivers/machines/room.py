@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from conclave.cluster.members.inspection import Inspection, Store
+from conclave.cluster.members.rules.inspection import Inspection, Store
 from conclave.cluster.model.errors import Unsafe
 from conclave.wording import format_size
 

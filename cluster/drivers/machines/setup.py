@@ -16,8 +16,8 @@ from conclave.cluster.drivers.last_seen import Seen
 from conclave.cluster.drivers.machines import launch as launches
 from conclave.cluster.drivers.machines.launch import Launch
 from conclave.cluster.drivers.machines.probe import Answers, Questions, mentions_force
+from conclave.cluster.engine.etcd_log import ids_in
 from conclave.cluster.engine.external.machine import Machine
-from conclave.cluster.engine.stores.etcd_log import ids_in
 from conclave.node.flags.errors import Refused, UsageError
 from conclave.node.flags.flag import ParsedFlags
 from conclave.node.flags.of_etcd import check_values, config_file_of, flags_in, flags_of

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from conclave.cluster.members.inspection import Inspection
+from conclave.cluster.members.rules.inspection import Inspection
 from conclave.cluster.supervisor.supervisor import OUTSIDE_START_MS
 
 SURVIVAL_S: Final = 3.0

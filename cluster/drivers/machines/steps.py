@@ -19,17 +19,17 @@ from typing import Final
 
 from conclave.cluster.drivers.machines.driver import MachineDriver
 from conclave.cluster.drivers.machines.room import check_space, store_of
+from conclave.cluster.engine.etcd_log import write_seed
 from conclave.cluster.engine.external.engine import ConnectedEngine
 from conclave.cluster.engine.external.tracker import REFRESH_MS
 from conclave.cluster.engine.external.view import database_of
-from conclave.cluster.engine.stores.etcd_log import write_seed
 from conclave.cluster.host.deadline import Deadline
-from conclave.cluster.management.members.gate import Gate
-from conclave.cluster.management.members.steps import STARTS_MAX, Steps
-from conclave.cluster.members.inspection import Inspection
+from conclave.cluster.members.changes.next_step import Actual, Progress
+from conclave.cluster.members.changes.steps import STARTS_MAX, Steps
+from conclave.cluster.members.gate import Gate
+from conclave.cluster.members.rules.inspection import Inspection
 from conclave.cluster.model.errors import ClusterError, StartFailed
-from conclave.cluster.operations.members.next_step import Actual, Progress
-from conclave.cluster.operations.stores.aside import place_name
+from conclave.cluster.resources.aside import place_name
 from conclave.cluster.supervisor.supervisor import Supervisor
 
 REMOVED: Final = -1

@@ -17,7 +17,8 @@ import msgspec
 
 from conclave.cluster.engine.external.machine import Machine
 from conclave.cluster.model.errors import BadRequest
-from conclave.cluster.settings.config import NODES_MAX, ClusterConfig, Identity
+from conclave.cluster.model.names import NODES_MAX
+from conclave.cluster.settings.config import ClusterConfig, Identity
 from conclave.cluster.settings.tls import Credentials
 from conclave.transport.tls import ClientFiles, ServerFiles
 

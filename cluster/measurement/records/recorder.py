@@ -18,11 +18,11 @@ from conclave.cluster.diagnosis.incident import Timeline
 from conclave.cluster.diagnosis.rules import diagnose
 from conclave.cluster.diagnosis.sample import Measurements, Sample
 from conclave.cluster.diagnosis.signals import Signals
-from conclave.cluster.diagnosis.steps.situation import SlowLeader
 from conclave.cluster.measurement.records.incident_file import append_record, record_of
 from conclave.cluster.measurement.records.passive import Sampler
 from conclave.cluster.model.diagnosis import Cause
 from conclave.cluster.model.document import Event, HealthDocument
+from conclave.cluster.repair.plan.situation import SlowLeader
 from conclave.cluster.settings.config import ClusterPaths
 from conclave.cluster.supervisor.supervisor import Supervisor
 

@@ -121,7 +121,7 @@ class ServiceSettings(msgspec.Struct, frozen=True, forbid_unknown_fields=True, k
     """Services that are started before it, and stopped after it."""
     parts: str = ""
     """A pattern of names, such as `fake-*`, for which the service itself takes commands
-    (`cluster.management.parts`)."""
+    (`cluster.members.parts`)."""
     caches: bool = False
     """The service caches keys, and must restart after a restore."""
     replicas: int = 0

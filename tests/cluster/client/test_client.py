@@ -12,7 +12,7 @@ import pytest
 
 from conclave.cluster.client import client
 from conclave.cluster.client.client import ClusterClient
-from conclave.cluster.management.methods import METHODS
+from conclave.cluster.methods.table import METHODS
 from conclave.cluster.model.errors import BadRequest
 from conclave.tools.api.cluster import Cluster
 

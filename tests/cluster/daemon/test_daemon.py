@@ -679,7 +679,7 @@ def test_wait_too_long_carries_the_status(daemon: Daemon) -> None:
 
 
 def test_logs_are_the_nodes_own_files(daemon: Daemon) -> None:
-    paths = daemon.client.logs(["n1"])
+    paths = daemon.client.logs(["n1"])["paths"]
 
     assert set(Path(paths["n1"]).read_text().splitlines()) == {"serves"}
 

@@ -20,11 +20,12 @@ from conclave.cluster.diagnosis.sample import (
     Process,
     Sample,
 )
-from conclave.cluster.diagnosis.steps.situation import Situation, Space
-from conclave.cluster.management.methods import refused_in
-from conclave.cluster.members.member import Member
+from conclave.cluster.members.rules.member import Member
+from conclave.cluster.methods.table import refused_in
 from conclave.cluster.model.capabilities import OBSERVED
 from conclave.cluster.model.document import ReasonCode
+from conclave.cluster.repair.plan.situation import Situation, Space
+from tests.support.hints import commands_in
 
 MIB = 1 << 20
 CALM = {
@@ -419,4 +420,4 @@ def test_steps_for_an_external_etcd_need_no_permission(is_past):
     reasons = [reason(code, "n2") for code in get_args(ReasonCode)]
     for found in (starting, samples(), *(each for rows in UNWELL.values() for each in rows)):
         for cause in causes(found, runs_members=False, is_past=is_past, reasons=reasons):
-            assert refused_in(cause["next"], OBSERVED) == [], cause
+            assert refused_in(commands_in(cause["next"]), OBSERVED) == [], cause

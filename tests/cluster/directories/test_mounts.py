@@ -14,7 +14,7 @@ import sys
 from pathlib import Path
 from subprocess import check_call
 from conclave.cluster.directories import missing, removal
-from conclave.cluster.operations.stores import aside
+from conclave.cluster.resources import aside
 
 disk = Path("data/n2").absolute()
 disk.mkdir(parents=True)

@@ -2,7 +2,7 @@
 
 import pytest
 
-from conclave.cluster.engine.stores.etcd_log import append_entries, log_files, read_log
+from conclave.cluster.engine.etcd_log import append_entries, log_files, read_log
 from conclave.node.storage.snapshot_file import write_snapshot
 from tests.store.test_repair import TEARS
 from tests.support.etcdutl import etcdutl

@@ -124,7 +124,7 @@ def test_link_in_three_regions_has_different_delays(client: ClusterClient) -> No
 
 
 def test_failpoint_is_armed_at_each_node(daemon: Daemon) -> None:
-    armed = daemon.client.failpoint(["n1", "n2"], "raft.before-save", "sleep", sleep_ms=5, count=3)
+    armed = daemon.client.failpoint("raft.before-save", ["n1", "n2"], "sleep", sleep_ms=5, count=3)
 
     assert [fault["text"] for fault in armed["faults"]] == [
         "raft.before-save=sleep(5ms) first 3"
@@ -140,7 +140,7 @@ def lockd(running: Daemon) -> Iterator[str]:
     """A service with a child."""
     running.client.add_service(build_settings("lockd", "sh -c 'sleep 1000 & sleep 1000'"))
     yield "lockd"
-    running.client.remove_service("lockd")
+    running.client.service_rm("lockd")
 
 
 def service_pid(daemon: Daemon, name: str) -> int:
@@ -189,7 +189,7 @@ def test_faults_of_a_removed_service_end(daemon: Daemon) -> None:
     daemon.client.add_service(build_settings("short", "sleep 1000"))
     daemon.client.link(["short-n1"], delay_ms=1)
 
-    daemon.client.remove_service("short")
+    daemon.client.service_rm("short")
 
     daemon.until("fault.cleared")
     assert daemon.client.faults()["faults"] == []

@@ -321,7 +321,7 @@ def test_trend_has_a_sample_a_second_and_filters_by_time(daemon: Daemon) -> None
 
 
 def test_end_of_a_nodes_log_is_served(daemon: Daemon) -> None:
-    log = Path(daemon.client.logs(["n1"])["n1"])
+    log = Path(daemon.client.logs(["n1"])["paths"]["n1"])
     log.parent.mkdir(exist_ok=True)
     log.write_text("".join(f"line {number}\n" for number in range(500)))
 

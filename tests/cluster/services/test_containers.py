@@ -172,7 +172,7 @@ def test_link_fault_concerns_one_container(
 
 def test_log_has_what_the_container_prints(cluster: Cluster, shop: str) -> None:
     with cluster.service("shop", container=shop) as service:
-        log = Path(cluster.client.logs(["shop"])["shop"])
+        log = Path(cluster.client.logs(["shop"])["paths"]["shop"])
         urlopen(f"http://127.0.0.1:{service.port}/?greeting").close()
         until(lambda: "greeting" in log.read_text())
 

@@ -54,7 +54,7 @@ def test_replicas_are_selected_by_name_and_role(cluster):
         assert db.status()["state"] == "running"
         assert cluster.client.start(["db"])["done"] == followers
         with pytest.raises(BadRequest, match="is a replica of db"):
-            cluster.client.remove_service("db-1")
+            cluster.client.service_rm("db-1")
     assert rows(cluster) == {}
 
 
@@ -64,7 +64,9 @@ def test_existing_services_form_a_group_and_outlive_it(cluster):
             cluster.kill("a")
             since_ms = cluster.client.ping()["uptime_ms"]
             while not (
-                known := [e for e in cluster.client.service_answers("both", since_ms) if e[2]]
+                known := [
+                    e for e in cluster.client.service_answers("both", since_ms)["answers"] if e[2]
+                ]
             ):
                 cluster.client.wait("ready", for_ms=50)
 

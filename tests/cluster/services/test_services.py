@@ -52,7 +52,7 @@ def test_service_is_told_where_the_cluster_is(cluster):
     command = [sys.executable, "-c", f"{told}; import time; time.sleep(1000)"]
 
     with cluster.service("told", command) as service:
-        log = Path(cluster.client.logs(["told"])["told"])
+        log = Path(cluster.client.logs(["told"])["paths"]["told"])
         while not log.read_text():
             sleep(0.02)
 
@@ -177,7 +177,7 @@ def test_failure_shows_only_what_its_own_process_wrote(cluster):
         assert refusal.value.message.endswith("exit code 3")
         assert refusal.value.data["log"] == [text]
         assert refusal.value.__notes__ == [f"last log lines:\n{text}"]
-    assert Path(cluster.client.logs(["brief"])["brief"]).read_text() == "first\nsecond\n"
+    assert Path(cluster.client.logs(["brief"])["paths"]["brief"]).read_text() == "first\nsecond\n"
 
 
 def test_refused_parameter_names_the_known_ones(cluster):
@@ -252,7 +252,7 @@ def test_service_may_be_removed_while_it_starts(cluster):
             adding = pool.submit(cluster.service, "early", "sleep 1000", **never)
             while "early" not in [row["name"] for row in cluster.status()["services"]]:
                 assert not adding.done()
-            cluster.client.remove_service("early")
+            cluster.client.service_rm("early")
             assert isinstance(adding.exception(), StartFailed | NoSuchNode)
 
     assert cluster.status()["services"] == []
@@ -260,7 +260,7 @@ def test_service_may_be_removed_while_it_starts(cluster):
 
 def test_unknown_service_is_named(cluster):
     with pytest.raises(NoSuchNode, match="service 'nothing' not found"):
-        cluster.client.remove_service("nothing")
+        cluster.client.service_rm("nothing")
 
 
 def test_killed_supervisor_takes_its_services_along():
@@ -281,7 +281,7 @@ def test_service_that_is_never_ready_says_so_in_time(cluster):
 
 
 def log_of(cluster, name):
-    return Path(cluster.client.logs([name])[name])
+    return Path(cluster.client.logs([name])["paths"][name])
 
 
 def written(log, count=1):

@@ -37,7 +37,7 @@ def supervisor(cluster):
 
 
 def open_tap(supervisor):
-    return supervisor.open_trace("app")["variables"]["ETCDCTL_ENDPOINTS"].split(",")
+    return supervisor.trace_open("app")["variables"]["ETCDCTL_ENDPOINTS"].split(",")
 
 
 def put(endpoint, key):
@@ -73,7 +73,7 @@ def test_proxy_runs_only_for_a_trace_and_comes_back_at_the_same_ports(cluster, s
 
 
 def test_endpoint_urls_of_a_tap_lead_to_the_proxy(cluster, supervisor):
-    urls = supervisor.open_trace("app")["variables"]["CONCLAVE_ENDPOINT_URLS"]
+    urls = supervisor.trace_open("app")["variables"]["CONCLAVE_ENDPOINT_URLS"]
 
     assert urls == f"http://{open_tap(supervisor)[0]}"
     assert cluster.env()["CONCLAVE_ENDPOINT_URLS"] == f"http://{cluster.endpoints[0]}"
@@ -91,7 +91,7 @@ def test_ports_follow_the_nodes_until_the_tap_is_closed(cluster, supervisor):
         assert (accepts(first), accepts(second)) == (True, False)
         supervisor.start(["n2"])
         assert accepts(second)
-    supervisor.close_trace("app")
+    supervisor.trace_close("app")
 
     assert not accepts(first)
     assert [each.member for each in records(supervisor) if each.verb == "status"] == ["n2"]
@@ -102,9 +102,9 @@ def test_trace_needs_a_name_of_its_own(cluster, supervisor):
 
     for name, error in [("../x", BadRequest), ("n2", BadRequest), ("plain", Conflict)]:
         with pytest.raises(error):
-            supervisor.open_trace(name)
+            supervisor.trace_open(name)
     with pytest.raises(Conflict, match="not reachable from containers"):
-        supervisor.open_trace("shop", containers=True)
+        supervisor.trace_open("shop", containers=True)
     with pytest.raises(NoSuchNode):
         supervisor.traces(["../x"])
 
@@ -112,9 +112,9 @@ def test_trace_needs_a_name_of_its_own(cluster, supervisor):
 def test_trap_holds_a_request_of_a_service_until_its_release(cluster, supervisor):
     settings = ServiceSettings(name="app", run=(*PROGRAM, "put:a", "put:b"), trace=True)
     supervisor.add_service(settings, start=False)
-    assert supervisor.release_trap() == {"released": False}
-    assert supervisor.deliver_trap() == {"delivered": False}
-    assert supervisor.set_trap("app", "put", "delay", key="*", occurrence=2) == {
+    assert supervisor.trap_release() == {"released": False}
+    assert supervisor.trap_deliver() == {"delivered": False}
+    assert supervisor.trap_set("app", "put", "delay", key="*", occurrence=2) == {
         "replicas": ["app"]
     }
 
@@ -123,7 +123,7 @@ def test_trap_holds_a_request_of_a_service_until_its_release(cluster, supervisor
     held = next(each for each in supervisor.events(follow=True) if each["type"] == "trap.held")
     assert (held["node"], held["key"], cluster.kv.get("b")) == ("app", "b", None)
     assert held["path"] == ""
-    assert supervisor.release_trap() == {"released": True}
+    assert supervisor.trap_release() == {"released": True}
     wait_until(lambda: cluster.kv.get("b") is not None)
 
 
@@ -132,7 +132,7 @@ def test_trap_needs_a_traced_service_and_a_possible_point(cluster, supervisor):
 
     for name in ("plain", "unknown", "n1", ""):
         with pytest.raises((NoSuchNode, BadRequest), match=r"service .* not found"):
-            supervisor.set_trap(name, "put", "lost")
+            supervisor.trap_set(name, "put", "lost")
     for wrong in (
         {"key": "k" * 5_000},
         {"occurrence": 0},
@@ -141,14 +141,14 @@ def test_trap_needs_a_traced_service_and_a_possible_point(cluster, supervisor):
         {"unlike": ["a"] * 1_001},
     ):
         with pytest.raises(BadRequest):
-            supervisor.set_trap("plain", "put", "lost", **wrong)
+            supervisor.trap_set("plain", "put", "lost", **wrong)
     for verb, version in (("list", 0), ("put", 1)):
         with pytest.raises(BadRequest, match="stale trap requires"):
-            supervisor.set_trap("plain", verb, "stale", version=version)
+            supervisor.trap_set("plain", verb, "stale", version=version)
 
 
 def test_cluster_has_the_digest_key_of_its_launcher(supervisor):
-    opened, request = supervisor.open_trace("writer"), rpc.PutRequest(key=b"k", value=b"secret")
+    opened, request = supervisor.trace_open("writer"), rpc.PutRequest(key=b"k", value=b"secret")
     with EtcdClient(
         opened["variables"]["CONCLAVE_ENDPOINTS"].split(","), timeout_s=DEADLINE_S
     ) as client:

@@ -1,4 +1,4 @@
-"""Writes all reference pages."""
+"""Writes all reference pages, and the client's thin methods."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 
 from tests.generators.reference import (
+    client_methods,
     command_line,
     drill_files,
     drill_report,
@@ -23,6 +24,7 @@ PAGES: Mapping[str, Callable[[], str]] = {
     "python.md": python_api.page,
     "target-files.md": target_files.page,
     "../guide/reading-a-report.md": drill_report.guide,
+    f"../../{client_methods.PATH}": client_methods.source,
 }
 """File → function that returns its text."""
 

@@ -9,8 +9,10 @@ from typing import Any, NotRequired, get_args, get_origin, get_type_hints
 import msgspec
 from msgspec.structs import FieldInfo, fields
 
+from conclave.cluster import methods
 from conclave.cluster.management.http import STATUS_BY_EXIT, Envelope
-from conclave.cluster.management.methods import METHODS, SECTIONS, Method
+from conclave.cluster.methods.method import Declaration
+from conclave.cluster.methods.table import METHODS, SECTIONS
 from conclave.cluster.model import (
     backup,
     diagnosis,
@@ -27,7 +29,7 @@ from tests.generators.reference.json_type import json_type
 from tests.generators.reference.markdown import code, field_texts, summary, table
 
 MODULES = (backup, diagnosis, document, machine_plan, recovery, repair, restored_keys)
-MODULES += (service_settings,)
+MODULES += (service_settings, methods)
 """Those with documents."""
 HEAD = """\
 # Management socket
@@ -156,10 +158,12 @@ ERRORS = """\
 An error is a document with the key `error`. A method's error also has `id`, and `ok` is `false`.
 
 ```json
-{"error": {"code": "bad-request", "message": "unknown command 'x'", "hint": "", "data": {…}}}
+{"error": {"code": "bad-request", "message": "…", "hint": "…", "hint_parts": […], "data": {…}}}
 ```
 
 `code` is stable, `message` and `hint` are human-readable. The keys of `data` depend on the error.
+`hint_parts` is the same hint as a list of texts and commands. Each command has the `method`, the
+`arguments`, the `options` and the `cluster` of its command line. The method `""` is the failed one.
 Commands print the same errors with `--json`. `not-running` and `unreachable` occur only there.
 """
 OTHER_STATUSES = """\
@@ -224,12 +228,12 @@ def page() -> str:
         parameter_table(Envelope, ENVELOPE),
         METHODS_REST,
     ]
-    for title, methods in SECTIONS.items():
+    for title, section in SECTIONS.items():
         parts.append(f"### {title}\n")
-        for name, method in methods.items():
-            parts += [f"#### {name}\n", f"{method.purpose or summary(method.params)}\n"]
+        for name, method in section.items():
+            parts += [f"#### {name}\n", f"{summary(method.params)}\n"]
             parts.append(parameter_table(method.params, field_texts(method.params)))
-            parts.append(f"Response: {answer_of(method)}\n")
+            parts.append(f"Response: {json_type(method.result)}\n")
             also = EXTERNAL[tuple(filter(method.is_permitted, (TARGET, OBSERVED, MAINTAINED)))]
             parts.append(also if method.is_permitted(OWN) else also.replace("Also", "Only"))
     parts.append("## Documents\n")
@@ -296,18 +300,9 @@ def default_of(field: FieldInfo) -> str:
     return code(json.dumps(made if not isinstance(made, msgspec.Struct) else {}))
 
 
-def answer_of(method: Method) -> str:
-    """The keys of a method's answer, or the document that has them."""
-    if isinstance(method.answer, str):
-        return ", ".join(map(code, method.answer.split()))
-    return json_type(method.answer)
-
-
-def keys_of(method: Method) -> tuple[set[str], set[str]]:
+def keys_of(method: Declaration) -> tuple[set[str], set[str]]:
     """The keys that an answer always has, and those that it may have."""
-    if isinstance(method.answer, str):
-        return set(method.answer.split()), set()
-    hints = get_type_hints(method.answer, include_extras=True)
+    hints = get_type_hints(method.result, include_extras=True)
     optional = {name for name, hint in hints.items() if get_origin(hint) is NotRequired}
     return hints.keys() - optional, optional
 
@@ -315,8 +310,7 @@ def keys_of(method: Method) -> tuple[set[str], set[str]]:
 def reachable() -> list[type]:
     """The documents, and the ones inside them, in order of appearance."""
     found: list[type] = []
-    answers = (method.answer for method in METHODS.values())
-    waiting = [*DOCUMENTS, *(each for each in answers if isinstance(each, type))]
+    waiting = [*DOCUMENTS, *(method.result for method in METHODS.values())]
     waiting.append(service_settings.ServiceSettings)
     while waiting:
         kind = waiting.pop(0)

@@ -6,6 +6,7 @@ import ast
 import inspect
 from collections.abc import Iterable, Sequence
 from functools import cache
+from keyword import iskeyword
 from textwrap import dedent
 
 
@@ -46,6 +47,8 @@ def field_texts(kind: type) -> dict[str, str]:
 
 @cache
 def _own_field_texts(kind: type) -> dict[str, str]:
+    if any(map(iskeyword, inspect.get_annotations(kind))):
+        return {}  # a TypedDict with such a key has no class statement
     (body,) = ast.parse(dedent(inspect.getsource(kind))).body
     assert isinstance(body, ast.ClassDef)
     found = {}

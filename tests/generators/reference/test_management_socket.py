@@ -13,7 +13,8 @@ import pytest
 import conclave
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.client.unix_http import request
-from conclave.cluster.management.methods import METHODS, Method
+from conclave.cluster.methods.method import Declaration
+from conclave.cluster.methods.table import METHODS
 from conclave.cluster.model.errors import BadRequest
 from tests.generators.reference.command_line import DOCUMENTS
 from tests.generators.reference.management_socket import EVENTS, ROUTES, keys_of
@@ -145,6 +146,6 @@ def test_add_answers_what_its_command_prints() -> None:
     assert keys_of(METHODS["add"]) == (set(printed.split()), set())
 
 
-def agrees(method: Method, answer: dict[str, Any]) -> bool:
+def agrees(method: Declaration, answer: dict[str, Any]) -> bool:
     required, optional = keys_of(method)
     return required <= answer.keys() <= required | optional

@@ -51,7 +51,7 @@ TESTED_ELSEWHERE = {
     "MemberNotLearner",
     "PeerURLExist",
     "TooManyLearners",
-    # MoveLeader sent to a follower: tests/e2e/test_failover.py.
+    # MoveLeader sent to a follower: tests/e2e/faults/test_failover.py.
     "NotLeader",
 }
 NEVER_SENT = {

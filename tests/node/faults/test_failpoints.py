@@ -114,7 +114,7 @@ def test_plain_puts_reach_the_failpoints_of_applying(faults):
 
 @pytest.mark.slow
 def test_running_members_reach_every_failpoint(tmp_path):
-    """Those of a copy need a supervisor: see `tests/e2e/test_copied_member.py`."""
+    """Those of a copy need a supervisor: see `tests/e2e/members/test_copied_member.py`."""
     names = dict(enumerate(sorted(POINTS.keys() - COPY_POINTS), start=1))
     with RealMembers(tmp_path, limits=SMALL) as members:
         members.post(

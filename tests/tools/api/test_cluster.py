@@ -220,7 +220,11 @@ def test_clear_takes_keys_leases_and_alarms(c: Cluster) -> None:
         c.clear()
 
         everything = rpc.RangeRequest(key=b"\0", range_end=b"\0", count_only=True)
-        assert (client.range(everything).count, client.leases(), client.alarms()) == (0, [], [])
+        assert (client.range(everything).count, client.leases(), client.alarms()) == (
+            0,
+            [],
+            [],
+        )
 
 
 def test_keys_are_compared_and_cleared_although_the_first_node_is_a_learner(

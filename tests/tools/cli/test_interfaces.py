@@ -9,7 +9,7 @@ import click
 import pytest
 
 import conclave
-from conclave.cluster.management.methods import METHODS
+from conclave.cluster.methods.table import METHODS
 from conclave.tools.api.kube import KubeControlPlane
 from conclave.tools.api.kv import KeyValues
 from conclave.tools.api.service_handle import ServiceHandle

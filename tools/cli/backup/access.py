@@ -50,7 +50,7 @@ def accessing_snapshot(session: Session, options: Mapping[str, Any]) -> Iterator
             if not error.text.endswith("permission denied"):  # etcd 3.5 has no status for it
                 raise
             cause, data = "a snapshot requires the role root", {"grpc_status": error.status}
-            raise Failure(error.text, cause=cause, hint=AS_ROOT, data=data) from error
+            raise Failure(error.text, cause=cause, hint=str(AS_ROOT), data=data) from error
         except WaitTimeout as error:
             error.hint = f"{status_command(options)}, or rerun the command with a longer --timeout"
             raise

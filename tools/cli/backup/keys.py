@@ -14,11 +14,11 @@ from typing import Any, NamedTuple, cast
 from msgspec.structs import replace
 
 from conclave.cluster.client.interruption import response_to
+from conclave.cluster.entry.operations import Operations
+from conclave.cluster.keys import jobs
+from conclave.cluster.methods.data import RestoreKeys, key_params
 from conclave.cluster.model.errors import ClusterError, error_from
 from conclave.cluster.model.restored_keys import ListedKey, RestoredKeys
-from conclave.cluster.operations import jobs
-from conclave.cluster.operations.entry import Operations
-from conclave.cluster.operations.params import RestoreKeys, key_params
 from conclave.tools.cli.backup.source import check_time, snapshot_param, state_params
 from conclave.tools.cli.deletion import confirm
 from conclave.tools.cli.framework.chosen_cluster import connect, status_after_election

@@ -7,11 +7,11 @@ from contextlib import nullcontext
 from typing import Any
 
 from conclave.cluster.client.client import ClusterClient
+from conclave.cluster.entry.operations import Operations
+from conclave.cluster.methods.data import FromSource
+from conclave.cluster.methods.method import parse_params
 from conclave.cluster.model.errors import BadRequest
-from conclave.cluster.model.params import parse_params
 from conclave.cluster.operations.access import Access
-from conclave.cluster.operations.entry import Operations
-from conclave.cluster.operations.params import FromSource
 from conclave.node.proto import rpc
 from conclave.tools.cli.backup.access import accessing
 from conclave.tools.cli.backup.source import check_time, snapshot_param, state_params

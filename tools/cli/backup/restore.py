@@ -9,15 +9,15 @@ from typing import Any, cast
 
 from msgspec.structs import replace
 
+from conclave.cluster.backups.catalogue import directory_of
 from conclave.cluster.directories.known_clusters import describe
+from conclave.cluster.entry.operations import Operations
+from conclave.cluster.methods.data import EXCLUSIVE_BUMP, RestoreSnapshot
 from conclave.cluster.model.backup import LATEST, RestoredSnapshot, is_s3
 from conclave.cluster.model.errors import BadRequest, NoCluster
 from conclave.cluster.model.hints import joined
 from conclave.cluster.model.moment import pinned
 from conclave.cluster.model.recovery import has_done
-from conclave.cluster.operations.backups.catalogue import directory_of
-from conclave.cluster.operations.entry import Operations
-from conclave.cluster.operations.params import EXCLUSIVE_BUMP, RestoreSnapshot
 from conclave.tools.cli.backup.output import contents_text, result_lines, working
 from conclave.tools.cli.backup.resumption import resumed_result
 from conclave.tools.cli.backup.source import absolute, state_params, state_words, stream_of

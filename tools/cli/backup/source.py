@@ -16,7 +16,7 @@ from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.settings.click_types import KEY_FILE, means_latest
 
 if TYPE_CHECKING:
-    from conclave.cluster.operations.params import OnState
+    from conclave.cluster.methods.data import OnState
 
 Function = TypeVar("Function", bound=Callable[..., Any])
 identity_option = click.option(

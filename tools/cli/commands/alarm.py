@@ -21,7 +21,7 @@ def alarm_command() -> None:
 @pass_session
 def list_command(session: Session, user: str | None) -> None:
     """List the active alarms, each with the member that raised it."""
-    alarms = connect_as(session, user).alarms()
+    alarms = connect_as(session, user).alarm_list()["alarms"]
     lines = [f"{each['alarm']} on {each['member']}" for each in alarms]
     session.done({"schema": "conclave/alarm.list.v1", "alarms": alarms}, lines or [NONE])
 
@@ -38,6 +38,6 @@ def disarm_command(session: Session, force: bool, user: str | None) -> None:
     Free space first, with `conclave compact` and `conclave defrag all`. The exit code
     is 7 if a database still exceeds the quota, or if the CORRUPT alarm is active.
     """
-    alarms = connect_as(session, user).disarm(force=force)
+    alarms = connect_as(session, user).alarm_disarm(force=force)["alarms"]
     lines = [f"disarmed {each['alarm']} on {each['member']}" for each in alarms]
     session.done({"schema": "conclave/alarm.disarm.v1", "alarms": alarms}, lines or [NONE])

@@ -31,6 +31,6 @@ def compact_command(
     """
     client = connect_as(session, user, writes=True)
     with WorkBar("compacting", shown=session.draws):
-        done = client.compact(revision, timeout_ms=timeout_ms)
+        done = client.compact(revision, timeout_ms=timeout_ms)["revision"]
     document = {"schema": "conclave/compact.v1", "revision": done}
     session.done(document, [f"compacted revision {done}"])

@@ -86,7 +86,7 @@ def _unsaved(names: list[str]) -> list[str]:
     """Warnings about writes that scheduled backups lack."""
     if not (backed_up := list(filter(has_backups, names))):
         return []
-    from conclave.cluster.operations.inspection import unsaved_writes  # most clusters have none
+    from conclave.cluster.entry.inspection import unsaved_writes  # most clusters have none
 
     return list(filter(None, map(unsaved_writes, backed_up)))
 

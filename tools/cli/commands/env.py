@@ -104,7 +104,7 @@ def _tap_variables(
     client: ClusterClient, status: StatusDocument, name: str, *, containers: bool
 ) -> dict[str, str]:
     """Open a tap, unless it is open, and return its variables."""
-    variables: dict[str, str] = client.open_trace(name, containers=containers)["variables"]
+    variables: dict[str, str] = client.trace_open(name, containers=containers)["variables"]
     if containers and (host := _engine_host(status)):
         scheme = "https://" if status["tls"] else ""
         ports = (each.rpartition(":")[2] for each in variables[ENDPOINTS].split(","))

@@ -84,7 +84,7 @@ def log_paths(session: Session, selectors: Sequence[str]) -> dict[str, Path]:
     if not nodes:
         return own
     try:
-        return {node: Path(path) for node, path in client.logs(nodes).items()} | own
+        return {node: Path(path) for node, path in client.logs(nodes)["paths"].items()} | own
     except NotRunning:
         return logs_on_disk(client.name, nodes) | own
 

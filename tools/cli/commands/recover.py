@@ -36,7 +36,7 @@ def recover_command(session: Session, dry_run: bool, yes: bool) -> None:
     If other commands are enough, the plan names them and nothing changes. The exit code is then 7
     if the cluster needs them to serve. It is 6 if no node has readable data.
     """
-    from conclave.cluster.operations.entry import Operations  # so that `--help` stays fast
+    from conclave.cluster.entry.operations import Operations  # so that `--help` stays fast
 
     if session.cluster is None:
         session.require_settings()  # they may name the cluster

@@ -51,7 +51,7 @@ def repair_command(
         raise click.UsageError("--for requires --pause")
     client = connect(session, writes=not dry_run)
     if pause or resume:
-        done = client.pause_repairs(for_ms=for_ms) if pause else client.resume_repairs()
+        done = client.repair_pause(for_ms=for_ms) if pause else client.repair_resume()
         session.done({"schema": "conclave/auto-repair.v1", **done}, [_pause_line(done)])
         return
     with changing(session, "repair", user):

@@ -11,6 +11,7 @@ from typing import Any
 import click
 
 from conclave.cluster.client.client import ClusterClient
+from conclave.cluster.methods.services import AddedService
 from conclave.cluster.model.errors import ClusterError
 from conclave.tools.cli.framework.chosen_cluster import connect
 from conclave.tools.cli.framework.command import Command, CommandGroup
@@ -165,13 +166,13 @@ def add(
     """
     containers = _containers(names, options["run"], options["group"], container, compose)
     keys = _keys(options)
-    client, added = connect(session, writes=True), list[dict[str, Any]]()
+    client, added = connect(session, writes=True), list[AddedService]()
     try:
         for name, each in containers.items():
             added.append(client.add_service(declare(name, {**keys, "container": each})))
     except ClusterError:
         for row in added:
-            client.remove_service(row["name"])
+            client.service_rm(row["name"])
         raise
     lines = [
         f"{row['name']} is running"
@@ -273,7 +274,7 @@ def ls(session: Session) -> None:
 @pass_session
 def rm(session: Session, name: str) -> None:
     """Stop and remove service NAME. Its log stays in the data directory."""
-    removed = connect(session).remove_service(name)
+    removed = connect(session).service_rm(name)
     document = {"schema": "conclave/service-rm.v1", **removed}
     session.done(document, [printable(f"{name} removed")])
 

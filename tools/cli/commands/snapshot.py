@@ -38,10 +38,10 @@ from conclave.tools.terminal.view.backup_view import backup_text, list_lines, ve
 from conclave.wording import counted
 
 if TYPE_CHECKING:
+    from conclave.cluster.methods.data import SaveSnapshot
     from conclave.cluster.model.backup import BackupState, SnapshotFacts
     from conclave.cluster.model.recovery import Bump
     from conclave.cluster.operations.access import Access
-    from conclave.cluster.operations.params import SaveSnapshot
     from conclave.node.storage.snapshot_file import Summary
 
 # The commands import most modules themselves, so that `--help` stays fast.
@@ -88,8 +88,8 @@ def save_command(session: Session, /, **options: Any) -> None:
     With --from, --at, --rev or --history, FILE gets a state from the scheduled backups, for example
     for etcdutl. The cluster need not exist.
     """
-    from conclave.cluster.operations import jobs
-    from conclave.cluster.operations.params import SaveSnapshot
+    from conclave.cluster.backups import jobs
+    from conclave.cluster.methods.data import SaveSnapshot
 
     path, to_stdout = Path(options["file"]), options["file"] in STDOUT
     is_text = session.json or sys.stdout.isatty()
@@ -153,7 +153,7 @@ def _origin(node: str, backup: BackupState | None) -> str:
 def _flushed_name(session: Session, source: str | None, at: str | None = None) -> str:
     """The cluster whose backups are read. If it runs, it first saves its latest changes."""
     from conclave.cluster.client.client import ClusterClient
-    from conclave.cluster.operations.entry import Operations
+    from conclave.cluster.entry.operations import Operations
 
     is_own = source in (None, LATEST)
     name = chosen_name(session) if is_own else checked_name(session.cluster or DEFAULT)
@@ -174,11 +174,11 @@ def ls_command(session: Session, directory: str | None, user: str | None) -> Non
     With --engine etcd and authentication, backups need a user with the role root. --user gives it
     to the supervisor, which keeps it in memory until it stops.
     """
-    from conclave.cluster.operations.backups.catalogue import WITHOUT_DIRECTORY, listing
+    from conclave.cluster.backups.catalogue import WITHOUT_DIRECTORY, listing
 
     if login := root_login(user):
+        from conclave.cluster.backups.jobs import lacks_root
         from conclave.cluster.operations.access import Access
-        from conclave.cluster.operations.jobs import lacks_root
 
         client = connect(session)
         if (status := client.status())["engine"] == "etcd" and lacks_root(
@@ -187,7 +187,7 @@ def ls_command(session: Session, directory: str | None, user: str | None) -> Non
             raise Failure(
                 f"backups require the role root, which the user {login[0]!r} lacks",
                 code=Exit.USAGE,
-                hint=AS_ROOT,
+                hint=str(AS_ROOT),
             )
         client.authenticate(*login)
     found = listing(_flushed_name(session, directory), directory)
@@ -205,9 +205,9 @@ def status_command(session: Session, /, file: str, **options: Any) -> None:
 
     FILE is as for `snapshot restore`. The exit code is 2 for a corrupt file.
     """
+    from conclave.cluster.backups.jobs import check_snapshot
+    from conclave.cluster.methods.data import CheckSnapshot
     from conclave.cluster.operations.access import Access
-    from conclave.cluster.operations.jobs import check_snapshot
-    from conclave.cluster.operations.params import CheckSnapshot
 
     params = CheckSnapshot(path=absolute(file), **state_params(options))
     stream, is_file = stream_of(file, params), file == "-" or Path(file).is_file()
@@ -238,9 +238,9 @@ def verify_command(session: Session, directory: str | None, identity: str | None
     """
     from tempfile import TemporaryDirectory
 
+    from conclave.cluster.backups.jobs import verify_backups
+    from conclave.cluster.methods.data import VerifySnapshots
     from conclave.cluster.operations.access import Access
-    from conclave.cluster.operations.jobs import verify_backups
-    from conclave.cluster.operations.params import VerifySnapshots
 
     params = VerifySnapshots(directory=directory, identity=identity)
     name = _flushed_name(session, directory)

@@ -88,7 +88,7 @@ def close_traces(session: Session, client: ClusterClient, names: Sequence[str]) 
         raise Failure(f"{found['untraced'][0]} has no open endpoints", code=Exit.CONFLICT)
     for name in found["paths"]:
         try:
-            client.close_trace(name)
+            client.trace_close(name)
         except Conflict as error:
             raise Failure(
                 f"{name} is a service, so its endpoints stay open while it exists",

@@ -127,7 +127,7 @@ def check_not_latest(name: str, seed_path: str | None) -> None:
     """The cluster remembers its source, and `latest` would soon stand for another."""
     if not means_latest(seed_path):
         return
-    from conclave.cluster.operations.backups.catalogue import WITHOUT_DIRECTORY, directory_of
+    from conclave.cluster.backups.catalogue import WITHOUT_DIRECTORY, directory_of
 
     if not (directory := directory_of(name, describe(name).directory)):
         raise BadRequest(f"cluster {name!r} has no scheduled backups", hint=WITHOUT_DIRECTORY)
@@ -229,8 +229,8 @@ def ignored_snapshot(config: ClusterConfig) -> list[str]:
     cluster has no digest yet, and scheduled backups change all the time."""
     if not config.seed_digest or config.seed_identity or not os.path.isfile(config.seed_path):
         return []
+    from conclave.cluster.backups.jobs import digest_of
     from conclave.cluster.directories.space import DiskLow
-    from conclave.cluster.operations.jobs import digest_of
     from conclave.node.errors import ConfigError
     from conclave.node.storage.snapshot_copy import NoCopy
 

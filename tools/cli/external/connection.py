@@ -172,10 +172,10 @@ class Connection:
         return relaunches
 
     def _check_backup_rights(self) -> None:
+        from conclave.cluster.backups.jobs import lacks_root
         from conclave.cluster.operations.access import Access  # few connections need them
-        from conclave.cluster.operations.jobs import lacks_root
 
-        if lacks_root(Access(self.client.status(), self.client.token())):
+        if lacks_root(Access(self.client.status(), self.client.token()["token"])):
             self.warnings.append(
                 "the backups will fail, because the user lacks the role root; "
                 f"try: conclave connect {self._name} --user root"

@@ -50,7 +50,7 @@ def reconnect(session: Session, client: ClusterClient, *, dry_run: bool, yes: bo
     with suppress(NotRunning):
         client.status()
         return []
-    from conclave.cluster.operations import inspection  # rarely needed
+    from conclave.cluster.entry import inspection
     from conclave.tools.cli.external.connection import Connection
 
     name = client.name

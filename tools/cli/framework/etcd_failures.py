@@ -40,7 +40,7 @@ def call_failure(
     if text.endswith(USER_NAME_EMPTY):
         return Failure(text, hint=f"{login} NAME[:PASSWORD]", data=data)
     if text.endswith("database space exceeded"):
-        hint = FREE_SPACE_THERE if external else FREE_SPACE_HINT
+        hint = FREE_SPACE_THERE if external else str(FREE_SPACE_HINT)
         return Failure(text, cause=NOSPACE, hint=hint, data=data)
     return Failure(text, data=data)
 

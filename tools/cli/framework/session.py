@@ -164,7 +164,7 @@ class Session:
         is_ephemeral = ephemeral_directory(name) is not None
         hint = for_cluster(name, hint, is_ephemeral=is_ephemeral, others_run=others_run)
         if "FILE" in hint:
-            from conclave.cluster.operations.backups.catalogue import name_backup
+            from conclave.cluster.backups.catalogue import name_backup
 
             return name_backup(hint, name)
         return hint

@@ -138,7 +138,7 @@ def load_token(session: Session, options: Mapping[str, Any]) -> str:
         Failure: the server refused the user.
     """
     if options["user"] is None and not options["endpoints"]:
-        return connect(session).token()
+        return connect(session).token()["token"]
     if read_login(options) is None:
         return ""
     with connected(session, {**options, "timeout": LOGIN_MS}) as client:

@@ -38,7 +38,7 @@ def user_leases(
         NotSteady: the cluster does not respond.
     """
     try:
-        with connect(client.status(), client.token(), timeout_s) as etcd:
+        with connect(client.status(), client.token()["token"], timeout_s) as etcd:
             leases = [
                 etcd.lease_time_to_live(each, keys=True) for each in etcd.leases()[:LEASES_MAX]
             ]

@@ -153,7 +153,7 @@ class RecordedRun:
         self._client = client
         self._values = values
         self._began = datetime.now(UTC)
-        self._logs = Logs(client.logs() if client else {})
+        self._logs = Logs(client.logs(["all"])["paths"] if client else {})
         self._earlier = list(client.events()) if client else []
         """Events before the run. They show clock faults that are still active."""
         self._watch = SecretWatch(client, secrets_of(drill)) if client else None
@@ -165,7 +165,9 @@ class RecordedRun:
     ) -> Self:
         """Prepare a run on all members of a cluster that a supervisor watches."""
         status = without_proxy(client.status())
-        access = Access(endpoints_of(status), files_of(status), client.token(), client.login())
+        access = Access(
+            endpoints_of(status), files_of(status), client.token()["token"], client.login()
+        )
         return cls(drill, directory, access, status, client, values)
 
     def __enter__(self) -> Self:

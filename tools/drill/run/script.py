@@ -33,9 +33,9 @@ import msgspec
 
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.client.permission import COMPACTION_HINT
+from conclave.cluster.methods.method import parse_params
 from conclave.cluster.model.capabilities import capabilities_of
 from conclave.cluster.model.errors import BadRequest, ClusterError, Unsafe
-from conclave.cluster.model.params import parse_params
 from conclave.cluster.model.recovery import Recovery
 from conclave.tools.api.cluster import Cluster
 from conclave.tools.drill.plan.source import (

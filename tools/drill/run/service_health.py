@@ -79,7 +79,7 @@ def unsteady_service(
     for name, row in rows_of(plans, status).items():
         if trouble := unkept(row, client, status, since_ms):
             return f"service {name}: {trouble}"
-        answers = client.service_answers(name, max(since_ms, now_ms - RECENT_MS))
+        answers = client.service_answers(name, max(since_ms, now_ms - RECENT_MS))["answers"]
         if trouble := failing_probe(answers, now_ms, needed):
             return f"service {name} {trouble}"
     return service_trouble(plans, status)
@@ -119,7 +119,9 @@ def unkept(
         return ""
     found = client.service_promises(name, since_ms)
     errors = {key: f": {error}" for key, error in found["errors"].items()}
-    answered = {probe for probe, _, _, ok in client.service_answers(name, since_ms) if ok}
+    answered = {
+        probe for probe, _, _, ok in client.service_answers(name, since_ms)["answers"] if ok
+    }
     if "writes" in keys and "writes" not in answered:
         return f"no write was acknowledged{errors.get('writes', '')}"
     first = min((number for number, _ in found["commits"]), default=None)
@@ -144,7 +146,7 @@ def silent_services(
     client.resume(list(plans))
     began_ms = now_ms()
     silent = {
-        name: {probe for probe, *_ in client.service_answers(name)}
+        name: {probe for probe, *_ in client.service_answers(name)["answers"]}
         for name, row in rows_of(plans, client.status()).items()
         if row["state"] not in ENDED
     }
@@ -153,7 +155,9 @@ def silent_services(
         status = client.status()
         rows = rows_of(plans, status)
         for name in sorted(waiting):
-            silent[name] -= {each[0] for each in client.service_answers(name, began_ms) if each[3]}
+            silent[name] -= {
+                each[0] for each in client.service_answers(name, began_ms)["answers"] if each[3]
+            }
             returns = any(each["state"] in RETURNING for each in replica_rows(rows[name], status))
             budget = budget_of(plans[name], rows[name])
             limits = (budget.unavailable_max_ms, budget.no_leader_max_ms, budget.stale_max_ms)

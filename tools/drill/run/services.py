@@ -144,7 +144,7 @@ def end_services(plans: Mapping[str, ServicePlan], client: ClusterClient) -> Non
     for name, plan in plans.items():
         with suppress(ClusterError):  # it is gone already, or the cluster is
             if plan.added:
-                client.remove_service(name)
+                client.service_rm(name)
             else:
                 _stop_recording(client, name)
                 rows = client.status()["services"]
@@ -184,13 +184,13 @@ def recording_promises(
         for name, row in rows_of(plans, client.status()).items():
             if row.get("promises"):
                 exits.callback(_stop_recording, client, name)
-                client.record_service(name, RECORD_MS, round(hold_fresh_ms))
+                client.service_record(name, RECORD_MS, round(hold_fresh_ms))
         yield
 
 
 def _stop_recording(client: ClusterClient, name: str) -> None:
     with suppress(ClusterError):  # it is gone already, or the cluster is
-        client.record_service(name, 0)
+        client.service_record(name, 0)
 
 
 def service_run(
@@ -212,10 +212,12 @@ def service_run(
     promises = _promises(client, row, offset_ms, hide) if row.get("promises") else PromiseRun()
     answers = tuple(
         ProbeResult(probe, sent_ms + offset_ms, took_ms, ok)
-        for probe, sent_ms, took_ms, ok in client.service_answers(name, since_ms=-offset_ms)
+        for probe, sent_ms, took_ms, ok in client.service_answers(name, since_ms=-offset_ms)[
+            "answers"
+        ]
     )
     known = [each for each in answers if each.took_ms is not None]
-    paths = client.logs([name])
+    paths = client.logs([name])["paths"]
     failures = [
         event
         for event in events

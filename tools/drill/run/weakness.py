@@ -152,7 +152,7 @@ def tracing(client: ClusterClient, subject: Subject, say: Callable[[str], None])
     try:
         if not (has_certificates or is_part):
             with suppress(Outdated):
-                changed = client.trace_service(subject.service)
+                changed = client.service_trace(subject.service)["changed"]
         if changed:
             say(f"restarting {subject.service} to trace its requests; --no-trace avoids that")
             _restart(client, changed)
@@ -165,7 +165,7 @@ def tracing(client: ClusterClient, subject: Subject, say: Callable[[str], None])
     finally:
         with suppress(ClusterError):  # the cluster has ended, or the service does not start
             for name in changed:
-                client.trace_service(name, trace=False)
+                client.service_trace(name, trace=False)
             _restart(client, changed)
 
 
@@ -213,7 +213,7 @@ def _last_words(client: ClusterClient, subject: Subject, consent: Consent) -> tu
         return ()
     secrets, values = inherited_credentials() | secrets_now(client), ClusterValues(client, consent)
     values.read()
-    log = Path(client.logs([name])[name])
+    log = Path(client.logs([name])["paths"][name])
     return lines_around(log, sys.maxsize, lambda line: values.hide(secrets.hide(line)))
 
 
@@ -236,14 +236,16 @@ def _probes_are_blind(client: ClusterClient, subject: Subject) -> bool:
     """Return whether all probes and writes of a service are answered while it is cut off from etcd.
     Then they cannot show a weakness of its client. False also if it cannot be cut off."""
     name = subject.service
-    probes = {probe for probe, *_ in client.service_answers(name)} | {"writes"} & {*subject.keys}
+    probes = {probe for probe, *_ in client.service_answers(name)["answers"]} | {"writes"} & {
+        *subject.keys
+    }
     with (
         suppress(BadRequest),
         _recording(client, name),
         _cut_off(client, name) as began_ms,
     ):
         while (now_ms := client.ping()["uptime_ms"]) < began_ms + CUT_MAX_MS - CUT_MS:
-            answers = client.service_answers(name, began_ms)
+            answers = client.service_answers(name, began_ms)["answers"]
             answered = {probe for probe, _, _, ok in answers if ok}
             waiting = {probe for probe, sent_ms, _, _ in answers if now_ms - sent_ms > CUT_MS}
             if probes <= answered or waiting - answered:
@@ -255,11 +257,11 @@ def _probes_are_blind(client: ClusterClient, subject: Subject) -> bool:
 @contextmanager
 def _recording(client: ClusterClient, service: str) -> Iterator[None]:
     """Let the supervisor send the writes of a service, for as long as it is cut off at most."""
-    client.record_service(service, CUT_MAX_MS)
+    client.service_record(service, CUT_MAX_MS)
     try:
         yield
     finally:
-        client.record_service(service, 0)
+        client.service_record(service, 0)
 
 
 @contextmanager

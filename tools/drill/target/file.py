@@ -21,9 +21,8 @@ from typing import Any, Final
 
 import msgspec
 
-from conclave.cluster.model.names import NAME
+from conclave.cluster.model.names import NAME, NODES_MAX
 from conclave.cluster.model.selector import WORDS
-from conclave.cluster.settings.config import NODES_MAX
 from conclave.node.client.connection import Address, ClientError
 from conclave.tools.drill.target.preset import ACTIONS, container_preset
 from conclave.tools.scenario.plan.drill import Abort

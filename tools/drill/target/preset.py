@@ -20,7 +20,7 @@ from pathlib import PurePosixPath
 from shlex import quote
 from typing import Any, Final, NamedTuple
 
-from conclave.cluster.diagnosis.steps.etcd_crash import CRASH_LINES
+from conclave.cluster.engine.etcd_crash import CRASH_LINES
 from conclave.cluster.engine.external.machine import ENVIRONMENT_FILES, TWIN, UNREADABLE, Form
 from conclave.cluster.services.container import ENGINES, REFERENCE, Container, commands_of
 

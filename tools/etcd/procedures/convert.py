@@ -22,9 +22,9 @@ from itertools import chain, count, islice
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from conclave.cluster.engine.stores.etcd import open_data
 from conclave.cluster.host.places import is_mount_point
-from conclave.cluster.operations.stores.aside import move, sync_tree
+from conclave.cluster.resources.aside import move, sync_tree
+from conclave.cluster.stores.formats.etcd import open_data
 from conclave.node.errors import ConfigError
 from conclave.node.flags.errors import Refused
 from conclave.node.storage.restore import first_state

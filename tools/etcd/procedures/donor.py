@@ -15,7 +15,7 @@ from hashlib import sha256
 from itertools import combinations
 from typing import NamedTuple
 
-from conclave.cluster.engine.stores.etcd_log import Log
+from conclave.cluster.engine.etcd_log import Log
 from conclave.cluster.model.quorum import quorum_of
 from conclave.node.flags.errors import Refused
 from conclave.node.machine.versions import compact_revision, decoding, main_at

@@ -20,10 +20,10 @@ from pathlib import Path
 
 from fastcrc.crc32 import iscsi as crc32c
 
-from conclave.cluster.engine.stores import etcd_log
-from conclave.cluster.engine.stores.etcd import DATABASE, applied_index, members_of
+from conclave.cluster.engine import etcd_log
 from conclave.cluster.kubernetes.protobuf import Fields
 from conclave.cluster.model.quorum import quorum_of
+from conclave.cluster.stores.formats.etcd import DATABASE, applied_index, members_of
 from conclave.node.storage.snapshot_file import SnapshotFile
 from conclave.tools.etcd.identity import ClusterIdentity, InitialMember
 

@@ -13,9 +13,9 @@ from collections.abc import Iterator
 from itertools import chain
 from typing import Final
 
-from conclave.cluster.engine.stores.etcd import REQUEST_HEADER, requests_of
-from conclave.cluster.engine.stores.etcd_log import Log
+from conclave.cluster.engine.etcd_log import Log
 from conclave.cluster.kubernetes.protobuf import Fields
+from conclave.cluster.stores.formats.etcd import REQUEST_HEADER, requests_of
 from conclave.node.machine.envelope import Credential, RequestKind
 from conclave.node.proto import rpc
 from conclave.node.storage.salvage import Request

@@ -20,7 +20,7 @@ from pathlib import Path
 from shlex import quote
 from typing import Final
 
-from conclave.cluster.operations.stores.aside import move, set_aside, sync_tree
+from conclave.cluster.resources.aside import move, set_aside, sync_tree
 from conclave.node.errors import ConfigError
 from conclave.node.flags.errors import Refused
 from conclave.node.raft.message import ConfState

@@ -16,7 +16,7 @@ from functools import partial
 from hashlib import sha256
 from pathlib import Path
 
-from conclave.cluster.engine.stores.own import salvaged_copy
+from conclave.cluster.stores.formats.own import salvaged_copy
 from conclave.node.errors import ConfigError
 from conclave.node.flags.errors import Refused
 from conclave.node.machine.versions import compact_revision

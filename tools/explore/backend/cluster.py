@@ -17,9 +17,9 @@ from conclave.cluster.client.contents import advance
 from conclave.cluster.client.etcd_access import CALL_S, cluster_errors, connect
 from conclave.cluster.host.log_file import all_lines, error_lines, failure_lines, lines_before
 from conclave.cluster.host.trace_file import TraceReader, settled
+from conclave.cluster.methods.method import MILLISECONDS_MAX
 from conclave.cluster.model.document import Event, PromisesDocument, ServiceDocument, service_rows
 from conclave.cluster.model.errors import ClusterError, WaitTimeout
-from conclave.cluster.model.params import MILLISECONDS_MAX
 from conclave.cluster.model.point import Point, TrapFault
 from conclave.cluster.model.trace import Record
 from conclave.node.client.etcd_client import CallFailed
@@ -128,16 +128,16 @@ class RunCluster:
 
     def log_of(self, replica: str, end: int | None = None) -> list[str]:
         """Return the lines of a log before an offset, or its end with its panics and exceptions."""
-        path = Path(self._client.logs([replica])[replica])
+        path = Path(self._client.logs([replica])["paths"][replica])
         return failure_lines(path, LOG_LINES) if end is None else lines_before(path, end, LOG_LINES)
 
     def output_of(self, replica: str) -> tuple[list[str], bool]:
         """Return `all_lines` of a log."""
-        return all_lines(Path(self._client.logs([replica])[replica]))
+        return all_lines(Path(self._client.logs([replica])["paths"][replica]))
 
     def errors_of(self, replica: str) -> list[str]:
         """As `log_of`, with earlier errors. Entries of `accept` contain the text of `log_of`."""
-        return error_lines(Path(self._client.logs([replica])[replica]), LOG_LINES)
+        return error_lines(Path(self._client.logs([replica])["paths"][replica]), LOG_LINES)
 
     def start_hint(self, replica: str) -> str | None:
         """Return what the pod of a stand-in lacks."""
@@ -183,7 +183,7 @@ class RunCluster:
 
     def set_trap(self, point: Point, trap: TrapFault, **options: Any) -> None:
         """Let the proxy hold the call at a point. `options` are those of `ClusterClient`."""
-        self._client.set_trap(point.service, point.verb, trap, key=point.key, **options)
+        self._client.trap_set(point.service, point.verb, trap, key=point.key, **options)
 
     def held_calls(self, has_ended: Callable[[], bool]) -> Iterator[Event]:
         """Yield each call when the proxy holds it, until the run has ended."""
@@ -193,17 +193,17 @@ class RunCluster:
 
     def release_trap(self) -> None:
         """Let the held call go on, with the effect of the trap."""
-        self._client.release_trap()
+        self._client.trap_release()
 
     def deliver_trap(self) -> bool:
         """Send the request that the trap has kept, and return whether the server has responded."""
-        return bool(self._client.deliver_trap()["delivered"])
+        return bool(self._client.trap_deliver()["delivered"])
 
     # What the server stores.
 
     def write_unrelated_key(self) -> None:
         """Increase the revision."""
-        advance(self._client.status(), self._client.token())
+        advance(self._client.status(), self._client.token()["token"])
 
     def expire_history(self) -> None:
         """Let no watch resume from an earlier revision."""
@@ -215,7 +215,10 @@ class RunCluster:
         if not ids:
             return []
         client = self._client
-        with cluster_errors("leases"), connect(client.status(), client.token(), CALL_S) as etcd:
+        with (
+            cluster_errors("leases"),
+            connect(client.status(), client.token()["token"], CALL_S) as etcd,
+        ):
             found = [etcd.lease_time_to_live(each, keys=True) for each in ids]
         # An expired lease has a negative TTL, but keeps its granted TTL until its keys are deleted.
         return [each for each in found if each.grantedTTL]
@@ -223,7 +226,10 @@ class RunCluster:
     def revoke(self, lease: Lease) -> bool:
         """Revoke a lease; False = it has just expired."""
         client = self._client
-        with cluster_errors("revoke"), connect(client.status(), client.token(), CALL_S) as etcd:
+        with (
+            cluster_errors("revoke"),
+            connect(client.status(), client.token()["token"], CALL_S) as etcd,
+        ):
             with suppress(CallFailed):
                 etcd.lease_revoke(lease.ID)
                 return True

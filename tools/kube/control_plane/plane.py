@@ -134,14 +134,14 @@ def start(client: ClusterClient, status: StatusDocument, wanted: Wanted) -> Iter
     wanted = remembered(files, wanted)
     write_json(files.folder / CHOSEN, {name: getattr(wanted, name) for name in REMEMBERED})
     if FAKE_NODES in known and not wanted.fake_nodes:
-        client.remove_service(FAKE_NODES)
+        client.service_rm(FAKE_NODES)
     added = list[str]()
     try:
         for settings in _services(files, status, wanted):
             began = time.monotonic()
             row = known.get(settings.name)
             if row and _must_replace(commands[settings.name], settings):
-                client.remove_service(settings.name)
+                client.service_rm(settings.name)
                 row = None
             if row is None:
                 added.append(settings.name)
@@ -205,7 +205,7 @@ def end(client: ClusterClient, status: StatusDocument) -> list[str]:
     """Remove the services of the control plane; returns their names. Its objects stay in etcd."""
     names = part_names(status)
     for name in reversed(names):
-        client.remove_service(name)
+        client.service_rm(name)
     return names
 
 
@@ -332,4 +332,4 @@ def _is_free(port: int) -> bool:
 def _remove(client: ClusterClient, names: Iterator[str]) -> None:
     for name in names:
         with suppress(ClusterError):  # one that did not start is gone already
-            client.remove_service(name)
+            client.service_rm(name)

@@ -4,7 +4,7 @@ breaks and repairs them over HTTP.
     conclave kill fake-2 ──► supervisor ──POST /kill/fake-2──► Machines ──► heartbeats, kubelet
 
 A broken node sends no heartbeats and handles no pods, so Kubernetes finds it lost, as with a real
-machine. The supervisor's side is `cluster.management.parts`.
+machine. The supervisor's side is `cluster.members.parts`.
 
 Kubernetes waits minutes before it evicts the pods of a lost node. With shorter timeouts it would
 also evict pods after an outage of etcd, because it cannot tell why heartbeats are missing. The

@@ -94,7 +94,7 @@ class Access:
         if self._etcd is None or members != self._members:
             self._etcd, self._last_reads = None, {}
             self._closing.close()
-            etcd = connect(status, self.client.token(), READ_S)
+            etcd = connect(status, self.client.token()["token"], READ_S)
             self._etcd, self._members = self._closing.enter_context(etcd), members
         self._trusted_until_s = 0.0 if status["nodes"][1:] else time.monotonic() + REUSE_S
         return self._etcd

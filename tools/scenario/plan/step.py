@@ -1,7 +1,7 @@
 """The steps of a drill or a scenario, such as `kill` or `exec`, as values.
 
 A `Command` is one call of the management API. It has the parameters of the call, from
-`cluster.management.params`, and adds what the report needs: whether it is a fault, and which events
+`cluster.methods.nodes`, and adds what the report needs: whether it is a fault, and which events
 end it. The other steps act as a client, run a program, wait, or contain steps.
 
     Pause(nodes=("leader",)).params(9_000)  ──►  pause {"nodes": ["leader"], "for_ms": 9000}
@@ -18,12 +18,15 @@ from typing import Any, ClassVar
 
 import msgspec
 
-from conclave.cluster.client.client import RESTORE_MS, ROLLING_MS
-from conclave.cluster.client.patience import IDLE_MS
-from conclave.cluster.management import params as api
-from conclave.cluster.management.process_commands import signal_of
+from conclave.cluster.client.client import ROLLING_MS
+from conclave.cluster.members.process_commands import signal_of
+from conclave.cluster.methods import faults as fault_methods
+from conclave.cluster.methods import members as member_methods
+from conclave.cluster.methods import nodes as node_methods
+from conclave.cluster.methods.data import RESTORE_MS
+from conclave.cluster.methods.method import ignore_case
+from conclave.cluster.methods.table import METHODS
 from conclave.cluster.model.errors import BadRequest
-from conclave.cluster.model.params import ignore_case
 from conclave.cluster.process.process import HARMLESS
 
 COMMAND_MS = 10_000.0
@@ -90,24 +93,24 @@ class Command(Step, frozen=True, kw_only=True):
 
     def longest_ms(self) -> float:
         own_ms = ROLLING_MS if getattr(self, "rolling", False) else getattr(self, "timeout_ms", 0)
-        return max(COMMAND_MS, IDLE_MS[step_name(self)] if own_ms is None else own_ms)
+        return max(COMMAND_MS, METHODS[step_name(self)].limit_ms if own_ms is None else own_ms)
 
 
-class Start(api.Start, Command, frozen=True):
+class Start(node_methods.Start, Command, frozen=True):
     harmful: ClassVar[bool] = False
     nodes: tuple[str, ...] = ("down",)
 
 
-class Stop(api.Stop, Command, frozen=True):
+class Stop(node_methods.Stop, Command, frozen=True):
     end_events: ClassVar[frozenset[str]] = NODE_STARTS
     must_change: ClassVar[bool] = True
 
 
-class Restart(api.RestartNodes, Command, frozen=True):
+class Restart(node_methods.RestartNodes, Command, frozen=True):
     pass
 
 
-class Kill(api.Kill, Command, frozen=True):
+class Kill(node_methods.Kill, Command, frozen=True):
     duration_field: ClassVar[str] = "restart_after_ms"
     end_events: ClassVar[frozenset[str]] = NODE_STARTS
     must_change: ClassVar[bool] = True
@@ -124,7 +127,7 @@ class Kill(api.Kill, Command, frozen=True):
         return super().params(0 if self.rolling else lifetime_ms)
 
 
-class Pause(api.Pause, Command, frozen=True):
+class Pause(node_methods.Pause, Command, frozen=True):
     duration_field: ClassVar[str] = "for_ms"
     end_events: ClassVar[frozenset[str]] = frozenset(
         {"node.resumed", "node.exited", "service.resumed", "service.exited"}
@@ -132,32 +135,32 @@ class Pause(api.Pause, Command, frozen=True):
     must_change: ClassVar[bool] = True
 
 
-class Resume(api.Resume, Command, frozen=True):
+class Resume(node_methods.Resume, Command, frozen=True):
     harmful: ClassVar[bool] = False
     nodes: tuple[str, ...] = ("paused",)
 
 
-class Transfer(api.Transfer, Command, frozen=True):
+class Transfer(node_methods.Transfer, Command, frozen=True):
     attempts: ClassVar[int] = 5
 
 
-class Defrag(api.Defrag, Command, frozen=True):
+class Defrag(node_methods.Defrag, Command, frozen=True):
     must_change: ClassVar[bool] = True
 
 
-class Add(api.Add, Command, frozen=True):
+class Add(member_methods.Add, Command, frozen=True):
     pass
 
 
-class Promote(api.Promote, Command, frozen=True):
+class Promote(member_methods.Promote, Command, frozen=True):
     nodes: tuple[str, ...] = ("learners",)
 
 
-class Remove(api.Remove, Command, frozen=True):
+class Remove(member_methods.Remove, Command, frozen=True):
     pass
 
 
-class Replace(api.Replace, Command, frozen=True):
+class Replace(member_methods.Replace, Command, frozen=True):
     pass
 
 
@@ -198,28 +201,28 @@ class InjectFault(Command, frozen=True):
     end_events: ClassVar[frozenset[str]] = frozenset({"fault.expired", "fault.cleared"})
 
 
-class Partition(api.Partition, InjectFault, frozen=True):
+class Partition(fault_methods.Partition, InjectFault, frozen=True):
     local_fields: ClassVar[frozenset[str]] = frozenset({"majority_lost"})
     majority_lost: bool = False
     """Allow a partition in which no group has a majority, so that all writes fail."""
 
 
-class Link(api.Link, InjectFault, frozen=True):
+class Link(fault_methods.Link, InjectFault, frozen=True):
     pass
 
 
-class Slow(api.Slow, InjectFault, frozen=True):
+class Slow(fault_methods.Slow, InjectFault, frozen=True):
     pass
 
 
-class Failpoint(api.Failpoint, InjectFault, frozen=True):
+class Failpoint(fault_methods.Failpoint, InjectFault, frozen=True):
     pass
 
 
 class Heal(Command, frozen=True, kw_only=True):
     """Remove faults and resume paused nodes. Without keys, all faults are removed."""
 
-    # Not from `api.Heal`: a file cannot name faults by their IDs.
+    # Not from `fault_methods.Heal`: a file cannot name faults by their IDs.
     harmful: ClassVar[bool] = False
     nodes: tuple[str, ...] = ()
     """Remove only the faults on these nodes and services."""

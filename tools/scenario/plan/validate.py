@@ -17,17 +17,17 @@ from typing import Final
 
 from msgspec.structs import fields
 
-from conclave.cluster.management.commands import check_node_options
 from conclave.cluster.management.condition import HINT, NODE, parse
 from conclave.cluster.management.fault_commands import check_point, check_slow, impairment_of
-from conclave.cluster.management.methods import METHODS
-from conclave.cluster.management.params import OnNodes
-from conclave.cluster.management.process_commands import signal_of
+from conclave.cluster.members.commands import check_node_options
+from conclave.cluster.members.process_commands import signal_of
+from conclave.cluster.methods.method import parse_params
+from conclave.cluster.methods.nodes import OnNodes
+from conclave.cluster.methods.table import METHODS
 from conclave.cluster.model.document import CLIENT
 from conclave.cluster.model.errors import BadRequest, ClusterError, NoSuchNode
 from conclave.cluster.model.link_selector import part, resolve_links, side_of
 from conclave.cluster.model.names import NAME
-from conclave.cluster.model.params import parse_params
 from conclave.cluster.model.quorum import quorum_of
 from conclave.cluster.model.selector import resolve
 from conclave.cluster.model.service_settings.validation import TAKEN_NAME

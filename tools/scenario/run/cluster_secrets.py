@@ -90,7 +90,7 @@ def credentials_of(client: ClusterClient) -> Secrets:
     """Return the supervisor's token, a target's password, and the tokens of a control plane."""
     found = set[Named]()
     with suppress(ClusterError, OSError):  # the cluster has ended, or has no control plane
-        found.add(("token", client.token()))
+        found.add(("token", client.token()["token"]))
         if login := client.login():
             found.add(("password", login[1]))
         users = PlaneFiles(Path(client.status()["directory"])).folder / "tokens.csv"

@@ -87,7 +87,7 @@ def _read(client: ClusterClient) -> Iterator[Named]:
     """Yield keys with their values; none if the cluster is down, or denies access."""
     with (
         suppress(ClusterError, ClientError),
-        connect(client.status(), client.token(), CALL_S) as etcd,
+        connect(client.status(), client.token()["token"], CALL_S) as etcd,
     ):
         yield from _limited(_current(etcd))
         yield from _limited(_replaced(etcd))

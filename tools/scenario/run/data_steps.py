@@ -8,16 +8,16 @@ from itertools import count
 from pathlib import Path
 from typing import Any, Final
 
+from conclave.cluster.backups.jobs import save_snapshot
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.client.etcd_access import failing_to, open_client
 from conclave.cluster.client.permission import LOAD_KEYS
+from conclave.cluster.entry.operations import Operations
+from conclave.cluster.methods.data import RestoreSnapshot, SaveSnapshot
 from conclave.cluster.model.errors import BadRequest, ClusterError, Conflict
 from conclave.cluster.model.node_choice import endpoints_of
 from conclave.cluster.model.recovery import Replaced
 from conclave.cluster.operations.access import Access
-from conclave.cluster.operations.entry import Operations
-from conclave.cluster.operations.jobs import save_snapshot
-from conclave.cluster.operations.params import RestoreSnapshot, SaveSnapshot
 from conclave.node.client.etcd_client import ClientError
 from conclave.node.proto import rpc
 from conclave.tools.check.convert import message_of, response_of
@@ -63,7 +63,7 @@ class DataSteps:
             path = self._operations.directory() / "snapshot.db"
             with failing_to("take a snapshot"):
                 saved = save_snapshot(
-                    Access(status, self._cluster.token()), SaveSnapshot(path=str(path))
+                    Access(status, self._cluster.token()["token"]), SaveSnapshot(path=str(path))
                 )
         except ClusterError as error:
             raise StepFailed(error.message, hint=error.hint) from error
@@ -131,7 +131,7 @@ class DataSteps:
         for endpoint in endpoints_of(status):
             with (
                 suppress(ClientError),  # without any response, the run is inconclusive
-                open_client(status, [endpoint], token=self._cluster.token()) as client,
+                open_client(status, [endpoint], token=self._cluster.token()["token"]) as client,
             ):
                 start_ns = time.monotonic_ns()
                 response = response_of(request, client.range(message).SerializeToString())

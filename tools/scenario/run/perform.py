@@ -324,7 +324,9 @@ class Performer:
         at_ms, status = self.now_ms(), self._cluster.status()
         answer: CompactResponse | None = None
         try:
-            with open_client(status, endpoints_of(status), token=self._cluster.token()) as client:
+            with open_client(
+                status, endpoints_of(status), token=self._cluster.token()["token"]
+            ) as client:
                 revision = client.range(COUNT_NOTHING).header.revision
                 start_ns = time.monotonic_ns()
                 with suppress(ClientError):
@@ -354,7 +356,7 @@ class Performer:
             )
         status, deadline_s = self._cluster.status(), time.monotonic() + timeout_ms / 1e3
         for endpoint in endpoints_of(status):
-            with open_client(status, [endpoint], token=self._cluster.token()) as client:
+            with open_client(status, [endpoint], token=self._cluster.token()["token"]) as client:
                 while not _is_compacted(client, last.revision - 1):
                     if time.monotonic() > deadline_s:
                         text = f"the member at {endpoint} has not compacted its history"

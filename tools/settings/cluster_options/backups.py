@@ -102,6 +102,6 @@ def check_backups(wanted: ClusterConfig, base: ClusterConfig) -> None:
     """
     check_new_backups(wanted, base)
     if is_s3(wanted.backup_to) and wanted.backup_to != base.backup_to:
-        from conclave.cluster.operations.jobs import probe_destination  # few commands need it
+        from conclave.cluster.backups.jobs import probe_destination  # few commands need it
 
         probe_destination(wanted.backup_to)

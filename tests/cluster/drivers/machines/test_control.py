@@ -11,8 +11,8 @@ from conclave.cluster.drivers.last_seen import LastSeen
 from conclave.cluster.drivers.machines.archive import unpack
 from conclave.cluster.drivers.machines.control import Control
 from conclave.cluster.drivers.machines.inspector import Inspector
+from conclave.cluster.engine.etcd_log import ids_in, read_ids, write_seed
 from conclave.cluster.engine.external.machine import Machine
-from conclave.cluster.engine.stores.etcd_log import ids_in, read_ids, write_seed
 from conclave.cluster.model.errors import ClusterError
 
 CLUSTER, MEMBER = 2**64 - 1, 2**63

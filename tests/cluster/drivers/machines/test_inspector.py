@@ -14,10 +14,10 @@ import yaml
 from conclave.cluster.drivers.last_seen import LastSeen
 from conclave.cluster.drivers.machines.control import Control
 from conclave.cluster.drivers.machines.inspector import Inspector
+from conclave.cluster.engine.etcd_log import write_seed
 from conclave.cluster.engine.external.machine import ENVIRONMENT_FILES, Machine
-from conclave.cluster.engine.stores.etcd_log import write_seed
-from conclave.cluster.members.may_start import loss_of, may_start
-from conclave.cluster.members.member import Member
+from conclave.cluster.members.rules.may_start import loss_of, may_start
+from conclave.cluster.members.rules.member import Member
 from conclave.tools.drill.target.preset import static_pod_preset, unit_preset
 
 IDS = 7, os.getpid()

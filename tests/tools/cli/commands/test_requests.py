@@ -8,7 +8,7 @@ import click
 import msgspec
 import pytest
 
-from conclave.cluster.management.methods import METHODS
+from conclave.cluster.methods.table import METHODS
 from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.exit import Exit
 from conclave.tools.cli.program import conclave

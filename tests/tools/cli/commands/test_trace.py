@@ -1,4 +1,4 @@
-"""`conclave trace` with the files of a stopped cluster. `tests/e2e/test_trace.py` records some."""
+"""`conclave trace` with the files of a stopped cluster. `tests/e2e/services` records some."""
 
 from __future__ import annotations
 

@@ -30,9 +30,9 @@ OWN = """
     tools.cli.__main__ tools.terminal.(prepare|signals|streams)
     tools.terminal.view.(colour|table|titled_table)
     tools.terminal.view.(fault|health|kv|leader|reach|service|status)_view
-    cluster.client.(client|patience|unix_http) cluster.directories.known_clusters
+    cluster.client.(client|methods|patience|unix_http) cluster.directories.known_clusters
     cluster.host.(accounts|ownership|places)
-    cluster.model.(capabilities|errors|hints|names|node_choice|quorum|request_id)
+    cluster.model.(capabilities|errors|hints|hints|names|node_choice|quorum|request_id)
     node.machine.interval transport.(http1_blocking|readable|text_file)
 """
 """The modules that a quick command may load. Measure with `make bench` before you add one."""

@@ -354,7 +354,7 @@ def test_service_of_the_cluster_outlives_a_drill_with_the_same_name(cluster: Liv
         assert ran.returncode == Exit.CONFLICT, ran.stderr
         assert [row["state"] for row in cluster.status()["services"]] == ["running"]
     finally:
-        cluster.client.remove_service("echo")
+        cluster.client.service_rm("echo")
 
 
 SECRET = """

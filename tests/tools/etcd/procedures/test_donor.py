@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from conclave.cluster.engine.stores.etcd_log import Log
+from conclave.cluster.engine.etcd_log import Log
 from conclave.node.flags.errors import Refused
 from conclave.node.machine import wire
 from conclave.node.proto import kv, rpc

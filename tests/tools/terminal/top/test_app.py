@@ -164,7 +164,7 @@ def test_services_are_shown(daemon: Daemon) -> None:
             await until(pilot, lambda: not services.display)
             daemon.client.add_service(ServiceSettings(name="idle", run=("sleep", "1000")))
             await until(pilot, lambda: "idle" in str(services.render()))
-            daemon.client.remove_service("idle")
+            daemon.client.service_rm("idle")
             await until(pilot, lambda: not services.display)
 
     asyncio.run(scenario())

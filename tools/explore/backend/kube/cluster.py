@@ -199,7 +199,7 @@ class KubeCluster(RunCluster):
 
     @cached_property
     def _log_paths(self) -> dict[str, Path]:
-        paths = self._client.logs(list(self.scenario.owners))
+        paths = self._client.logs(list(self.scenario.owners))["paths"]
         return {replica: Path(paths[replica]) for replica in self.scenario.owners}
 
     @cached_property

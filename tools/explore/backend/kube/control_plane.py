@@ -52,7 +52,7 @@ class RunClient(ClusterClient):
         return super().events(since=max(since, self._seq), follow=follow, status_ms=status_ms)
 
     def service_promises(
-        self, name: str, since_ms: float = 0.0, *, final: bool = False
+        self, name: str, since_ms: float = 0.0, final: bool = False
     ) -> PromisesDocument:
         return super().service_promises(name, max(since_ms, self._began_ms), final=final)
 
@@ -139,7 +139,7 @@ class ControlPlane:
         for path in map(Path, self._client.traces(self._names)["paths"].values()):
             path.unlink(missing_ok=True)
             predecessor(path).unlink(missing_ok=True)
-        for log in self._client.logs(self._names).values():
+        for log in self._client.logs(self._names)["paths"].values():
             with suppress(FileNotFoundError):
                 os.truncate(log, 0)
         self._client = RunClient(self._client)
@@ -155,4 +155,4 @@ class ControlPlane:
 
     def _remove(self, name: str) -> None:
         with suppress(ClusterError):  # the cluster has gone
-            self._client.remove_service(name)
+            self._client.service_rm(name)

@@ -1,0 +1,79 @@
+"""The commands that save, check, list and verify snapshots.
+
+They have queues of their own: a backup to a disk that hangs must not delay a recovery.
+"""
+
+from __future__ import annotations
+
+from functools import partial
+
+from conclave.cluster.backups import jobs
+from conclave.cluster.backups.schedule.schedule import BackupSchedule
+from conclave.cluster.members.commands import Commands
+from conclave.cluster.methods.data import (
+    CheckSnapshot,
+    FlushChanges,
+    Flushed,
+    ListSnapshots,
+    SaveSnapshot,
+    VerifySnapshots,
+)
+from conclave.cluster.model.backup import (
+    LATEST,
+    SavedSnapshot,
+    SnapshotList,
+    SnapshotStatus,
+    Verification,
+    check_verified,
+)
+from conclave.cluster.model.errors import Degraded
+from conclave.cluster.operations.turns import Turns
+from conclave.cluster.operations.worker import Worker
+
+
+class SnapshotCommands:
+    """The commands of one cluster."""
+
+    def __init__(self, commands: Commands, worker: Worker, backups: BackupSchedule) -> None:
+        """Register the commands."""
+        self._worker = worker
+        self._backups = backups
+        self._turns = Turns()
+        self._lists = Turns()
+        commands.dispatcher.handle(SaveSnapshot, self._save)
+        commands.dispatcher.handle(CheckSnapshot, self._check)
+        commands.dispatcher.handle(ListSnapshots, self._list)
+        commands.dispatcher.handle(VerifySnapshots, self._verify)
+        commands.dispatcher.handle(FlushChanges, self._flush)
+
+    async def _flush(self, params: FlushChanges) -> Flushed:
+        return {"saved": await self._backups.flush(times=params.times)}
+
+    async def _verify(self, params: VerifySnapshots) -> Verification:
+        await self._backups.flush()
+        check_verified(result := await self._backups.verifier.verify(params))
+        return result
+
+    async def _save(self, params: SaveSnapshot) -> SavedSnapshot:
+        if params.from_backups:
+            await self._backups.flush(times=params.at is not None)
+        save = partial(self._worker.run, jobs.save_snapshot, params)
+        saved = await self._turns.run("snapshot save", save)
+        if not saved["quorum"]:
+            raise Degraded(
+                f"{params.path} was saved without a quorum, so it may lack acknowledged writes",
+                hint="conclave health",
+                data=dict(saved),
+            )
+        return saved
+
+    async def _check(self, params: CheckSnapshot) -> SnapshotStatus:
+        if params.path == LATEST or params.at is not None:
+            await self._backups.flush(times=params.at is not None)
+        check = partial(self._worker.run, jobs.check_snapshot, params)
+        return await self._turns.run("snapshot status", check)
+
+    async def _list(self, params: ListSnapshots) -> SnapshotList:
+        """In a queue of its own, because it must not wait for a long save."""
+        listing = partial(self._worker.run, jobs.list_backups, params)
+        return await self._lists.run("snapshot ls", listing)

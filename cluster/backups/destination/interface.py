@@ -1,0 +1,56 @@
+"""The operations on the files of a destination."""
+
+from __future__ import annotations
+
+from contextlib import AbstractContextManager
+from pathlib import Path
+from typing import IO, Protocol
+
+from conclave.cluster.backups.destination.directory import Directory
+from conclave.cluster.model.backup import is_s3
+from conclave.cluster.settings.backups import check_s3_access
+
+
+class Destination(Protocol):
+    """Names are relative, with `/` after a folder. A file appears whole or not at all, and is
+    durable when its method returns. All methods may raise `OSError`, with a `strerror`."""
+
+    location: str
+    """As the user has named it, without a `/` at the end."""
+    path: Path | None
+    """None = it is not a directory."""
+
+    def sizes(self, folder: str = "") -> dict[str, int]:
+        """The regular files in a folder, without those in its subfolders."""
+
+    def folders(self, folder: str) -> list[str]:
+        """The subfolders of a folder."""
+
+    def read(self, name: str, start: int, size: int) -> bytes:
+        """A part of a file. It begins within the file, and may be cut short by its end."""
+
+    def opened(self, name: str) -> AbstractContextManager[IO[bytes]]:
+        """A file as a stream that can seek."""
+
+    def write(self, name: str, content: bytes) -> None:
+        """Write a small file. In a directory, its folder must exist."""
+
+    def adopt(self, file: Path, name: str) -> None:
+        """Take over a file that was synced. For a directory, it is on the same disk."""
+
+    def delete(self, names: list[str]) -> None:
+        """Delete files, in their order. They need not exist."""
+
+
+def destination_at(location: str) -> Destination:
+    """The destination with an absolute path or an S3 URL.
+
+    Raises:
+        BadRequest: S3 cannot be used.
+    """
+    if not is_s3(location):
+        return Directory(Path(location))
+    check_s3_access(location)
+    from conclave.cluster.backups.destination.s3 import Bucket  # obstore is optional
+
+    return Bucket(location)

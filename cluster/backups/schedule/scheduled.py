@@ -1,0 +1,370 @@
+"""Takes one scheduled backup, and deletes those that it supersedes. It runs in the worker.
+
+    receive ─► compare with the previous backup ─► compress ─► verify ─► encrypt ─► rename ─► delete
+
+The uncompressed snapshots are files without a name. A killed worker leaves at most an unfinished
+file, which the next backup deletes.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Callable
+from contextlib import AbstractContextManager, ExitStack, suppress
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Final, NamedTuple, TypedDict
+
+from msgspec.structs import replace
+
+from conclave.cluster.backups import lineage
+from conclave.cluster.backups.catalogue import listed
+from conclave.cluster.backups.changes.bookmark import read_bookmark
+from conclave.cluster.backups.changes.layout import FOLDER, recording_prefix
+from conclave.cluster.backups.destination.encryption import Identity
+from conclave.cluster.backups.destination.interface import destination_at
+from conclave.cluster.backups.histories.origin import (
+    First,
+    Origin,
+    forget_restore,
+    last_restore,
+    origin_of,
+)
+from conclave.cluster.backups.histories.survey import histories_in
+from conclave.cluster.backups.label import ENVELOPE_SUFFIX, SUFFIXES, Backup, Label
+from conclave.cluster.backups.record import (
+    ELSEWHERE,
+    Outline,
+    check_mounted,
+    damaged_paths,
+    home_id,
+    record_with_token,
+    remember_directory,
+    write_record,
+    writer_id,
+)
+from conclave.cluster.backups.schedule.recording_end import reason_to_keep_changes
+from conclave.cluster.backups.schedule.retention import expendable, expendable_changes
+from conclave.cluster.backups.shelf import Shelf
+from conclave.cluster.backups.snapshots import files
+from conclave.cluster.backups.snapshots.compression import has_content
+from conclave.cluster.backups.snapshots.newest import Newest
+from conclave.cluster.directories.missing import mount_point
+from conclave.cluster.host.event import rfc3339
+from conclave.cluster.host.ownership import make_folder
+from conclave.cluster.host.refusal import FULL
+from conclave.cluster.model.backup import ListedSnapshot, is_s3
+from conclave.cluster.model.errors import Degraded
+from conclave.cluster.settings.backups import check_outside
+from conclave.cluster.settings.config import ClusterPaths
+from conclave.cluster.stores.contents.scratch import Scratch
+from conclave.node.errors import ConfigError
+from conclave.node.storage.snapshot_file import SnapshotFile, Summary
+
+WARNINGS_MAX: Final = 3
+Choose = Callable[[], AbstractContextManager[Newest]]
+
+
+class Settings(NamedTuple):
+    """Those of a cluster's backups."""
+
+    cluster: str
+    data: Path
+    location: str
+    keep: int
+    encrypt_to: str = ""
+    before_compaction: bool = False
+    cluster_id: int = 0
+    """Both are as in `Label`."""
+
+
+class Outcome(TypedDict):
+    """The result of one turn of the schedule."""
+
+    newest: ListedSnapshot
+    recording: str
+    """As in the label of `newest`."""
+    outdated: str | None
+    """The present recording, if it is of an earlier history. Its recorder has not noticed that."""
+    is_new: bool
+    """False = the previous backup has all data."""
+    confirmed: str | None
+    """When the snapshot was taken; None = no quorum has confirmed it."""
+    doubt: str
+    deleted: int
+    beyond_limit: int
+    """The files with the cluster's name that the schedule does not count."""
+    warnings: list[str]
+    suspects: list[str]
+    """As in `Newest`."""
+
+
+def take(choose: Choose, settings: Settings) -> Outcome:
+    """Bring the backups of a cluster up to date. `choose` opens the snapshot of a member.
+
+    Raises:
+        ClusterError: that has failed, and no backup was deleted.
+    """
+    with files.writing(f"a backup to {settings.location}", ELSEWHERE), ExitStack() as stack:
+        scratch = Path(settings.location)
+        if settings.encrypt_to or is_s3(settings.location):
+            scratch = stack.enter_context(Scratch(ClusterPaths(settings.data, Path()))).path
+        series = _Series(settings, scratch)
+        began = rfc3339(datetime.now(UTC))
+        with choose() as member:
+            snapshot, summary = files.receive_in(member.pieces, scratch)
+        newest, is_new = series.add(snapshot, summary, member.doubt)
+    confirmed, outline = None if member.doubt else began, lineage.outline_of(snapshot)
+    series.save_record(newest, outline, confirmed)  # the recorder looks for the file that it names
+    forget_restore(settings.data, series.restored)
+    deleted = series.prune(newest)
+    series.save_record(newest, outline, confirmed)  # with the files that were found damaged
+    named = [each for each in series.found if each.label.cluster == settings.cluster]
+    counted = sum(
+        each.label.history == newest.label.history and not each.is_damaged for each in named
+    )
+    return {
+        "newest": listed(newest),
+        "recording": newest.label.recording,
+        "outdated": series.outdated,
+        "is_new": is_new,
+        "confirmed": confirmed,
+        "doubt": member.doubt,
+        "deleted": deleted,
+        "beyond_limit": max(0, len(named) - (settings.keep or counted)),
+        "warnings": [*member.warnings, *series.warnings][:WARNINGS_MAX],
+        "suspects": list(member.suspects),
+    }
+
+
+def _is_seeded(snapshot: SnapshotFile) -> bool:
+    """As `First.is_seeded`."""
+    return 0 < snapshot.position()[1] < snapshot.revision() - 1
+
+
+class _Series:
+    """The backups of one cluster in one destination. The methods may raise `OSError`."""
+
+    def __init__(self, settings: Settings, scratch: Path) -> None:
+        """`scratch` is for the files that are not encrypted."""
+        self._settings, self._scratch, data = settings, scratch, settings.data
+        self._destination = destination = destination_at(settings.location)
+        if destination.path:
+            check_outside(settings.location, data)
+        with files.writing(data / "backups.json", ""):
+            self._record = record_with_token(data).about(destination.location)
+        self._writer = writer_id(data, self._record)
+        self._recording = self._present_recording()
+        self.restored = last_restore(data)
+        self.outdated: str | None = None
+        """As in `Outcome`."""
+        self._shelf = Shelf(destination, damaged_paths(data, destination.location))
+        self.found = self._shelf.backups
+        """Of all clusters, the newest last."""
+        self.warnings: list[str] = []
+        self._damaged = {*self._record.damaged} & self._shelf.sizes.keys()
+        """The names of those that a backup has found to be."""
+        if destination.path:
+            if not self._own():
+                check_mounted(self._record)
+            make_folder(destination.path)
+
+    def _own(self) -> list[Backup]:
+        return [each for each in self.found if each.label.writer == self._writer]
+
+    def _present_recording(self) -> str:
+        settings = self._settings
+        found = read_bookmark(settings.data, self._destination.location, settings.encrypt_to)
+        return found.recording if found and self._has_recorded(found.recording) else ""
+
+    def _has_recorded(self, recording: str) -> bool:
+        return recording.startswith(recording_prefix(self._settings.cluster, self._writer))
+
+    def add(self, snapshot: SnapshotFile, summary: Summary, doubt: str) -> tuple[Backup, bool]:
+        """Return a verified backup with the data of a snapshot, and whether it is a new file.
+
+        Raises:
+            Degraded: no quorum has confirmed the snapshot, and it adds no revision.
+        """
+        settings, time = self._settings, rfc3339(datetime.now(UTC))
+        sequence, name = self._next_name(time)
+        continued: Label | None = None
+        for previous in reversed(self._own()):
+            if (old := self._open(previous)) is None:
+                continue
+            label = previous.label
+            if doubt and summary.revision <= label.revision:
+                raise Degraded(f"{doubt}, and has no newer ones", hint="conclave status")
+            watched = label.recording == self._recording != ""
+            reason = lineage.reason_to_keep(old, snapshot, watched=watched)
+            if not (reason or watched):
+                reason = reason_to_keep_changes(self._shelf, settings.data, previous, old, snapshot)
+            if not reason and self._is_replaced(label, snapshot):
+                reason = lineage.OTHER_LOG
+            if reason:
+                self.warnings.append(f"the earlier backups stay, because the last one {reason}")
+            elif self._could_stand_in(previous, summary) and lineage.has_all(old, snapshot):
+                return previous, False
+            else:
+                continued = label
+            del old  # frees its disk space
+            break
+        if continued is None:
+            origin = self._origin_of(snapshot)
+        else:
+            origin = Origin(continued.parent, continued.found)
+        history = continued.history if continued else sequence
+        earlier = (each.label.recording for each in self._own() if each.label.history != history)
+        if self._recording and self._recording in earlier:
+            self.outdated = self._recording
+        label = Label(
+            name=name,
+            cluster=settings.cluster,
+            home=home_id(),
+            writer=self._writer,
+            sequence=sequence,
+            history=history,
+            time=time,
+            revision=summary.revision,
+            compacted=lineage.compacted(snapshot),
+            keys=summary.keys,
+            size_bytes=summary.size_bytes,
+            sha256=summary.sha256,
+            quorum=not doubt,
+            recording="" if self.outdated else self._recording,
+            before_compaction=settings.before_compaction,
+            cluster_id=settings.cluster_id,
+            parent=origin.parent,
+            found=origin.found,
+        )
+        added = files.add(snapshot, label, self._destination, self._scratch, settings.encrypt_to)
+        self.found.append(added)
+        return added, True
+
+    def _is_replaced(self, previous: Label, snapshot: SnapshotFile) -> bool:
+        """A restore begins a history even if it has given up nothing, as in an empty cluster."""
+        return self.restored is not None or (previous.revision == 1 and _is_seeded(snapshot))
+
+    def _origin_of(self, snapshot: SnapshotFile) -> Origin:
+        is_seeded = _is_seeded(snapshot)
+
+        def is_related(backup: Backup) -> bool | None:
+            """Two new clusters may begin with the same writes."""
+            if (old := self._open(backup)) is None:
+                return None
+            if is_seeded:
+                return lineage.shares_writes(old, snapshot)
+            return backup.label.revision > 1 and not lineage.reason_to_keep(old, snapshot)
+
+        settings = self._settings
+        named = (each for each in self.found if each.label.cluster == settings.cluster)
+        first = First(self._writer, settings.cluster_id, snapshot.revision(), is_seeded)
+        return origin_of(first, self.restored, histories_in(self._shelf, named), is_related)
+
+    def _could_stand_in(self, previous: Backup, summary: Summary) -> bool:
+        label, is_encrypted = previous.label, bool(self._settings.encrypt_to)
+        if self._settings.before_compaction:  # the file needs that mark, and the present time
+            return False
+        wanted = (True, summary.keys, self._recording, is_encrypted)
+        return (label.quorum, label.keys, label.recording, bool(previous.file_sha256)) == wanted
+
+    def _next_name(self, time: str) -> tuple[int, str]:
+        """The next sequence number, and an unused name with it."""
+        sequence = max((each.label.sequence for each in self.found), default=0)
+        moment, suffix = re.sub(r"[-:]|\.\d+", "", time), SUFFIXES[bool(self._settings.encrypt_to)]
+        while True:
+            sequence += 1
+            name = f"{self._settings.cluster}-{sequence:06}-{moment}-{self._writer[:6]}{suffix}"
+            if name not in self._shelf.sizes and not os.path.lexists(self._shelf.path_of(name)):
+                return sequence, name
+
+    def _open(self, backup: Backup) -> SnapshotFile | Outline | None:
+        """None = it is damaged, or nothing is known about its content. A download is avoided."""
+        record, is_local = self._record, self._destination.path is not None
+        is_outlined = record.newest is not None and record.newest["path"] == backup.path
+        outline = record.outline if is_outlined else None
+        if backup.is_damaged:
+            return None
+        if backup.file_sha256 or (outline and not is_local):
+            return outline if self._is_intact(backup) else None
+        try:
+            return self._shelf.snapshot(backup, Identity(None), self._scratch)
+        except (ConfigError, OSError) as error:
+            if isinstance(error, OSError) and (error.errno in FULL or not is_local):
+                raise
+        self._mark_damaged(backup)
+        return None
+
+    def _is_intact(self, backup: Backup) -> bool:
+        """An object store is trusted until the next verification."""
+        try:
+            if self._destination.path is None:
+                return True
+            if backup.file_sha256:
+                self._shelf.check_encrypted(backup)
+                return True
+            if has_content(Path(backup.path), backup.label.sha256):
+                return True
+        except ConfigError:
+            pass
+        self._mark_damaged(backup)
+        return False
+
+    def _mark_damaged(self, backup: Backup) -> None:
+        self.found[self.found.index(backup)] = backup._replace(is_damaged=True)
+        self._damaged.add(backup.label.name)
+        self.warnings.append(f"{backup.path} is damaged or was changed, and stays")
+
+    def prune(self, newest: Backup) -> int:
+        """Delete the expendable files that are as they were written, and return the number of
+        snapshots. The backup itself has succeeded, so an error is only a warning."""
+        deleted = 0
+        for each in expendable(self.found, newest, self._settings.keep):
+            try:
+                if self._is_intact(each):
+                    self._destination.delete(each.names)
+                    self.found.remove(each)
+                    deleted += 1
+            except OSError as error:
+                self.warnings.append(f"cannot delete {each.path}: {error.strerror}")
+        try:
+            self._prune_envelopes()
+            self._prune_changes(newest)
+        except OSError as error:
+            self.warnings.append(f"cannot delete old files: {error.strerror}")
+        return deleted
+
+    def _prune_envelopes(self) -> None:
+        """A backup that has failed may have left its label."""
+        end, sizes = f"-{self._writer[:6]}{SUFFIXES[1]}{ENVELOPE_SUFFIX}", self._shelf.sizes
+        labels = (name for name in sizes if name.endswith(end))
+        if left := [name for name in labels if name.removesuffix(ENVELOPE_SUFFIX) not in sizes]:
+            self._destination.delete(left)
+
+    def _prune_changes(self, newest: Backup) -> None:
+        """A recording that has begun during this backup has no snapshot yet, and stays."""
+        names = set(filter(self._has_recorded, self._shelf.recordings()))
+        names -= {self._present_recording()} - {self._recording}
+        changes = {name: self._shelf.changes(name) for name in names}
+        if old := expendable_changes(self._own(), newest, self._settings.keep, changes):
+            self._destination.delete([each.name for each in old])
+        for name in names - {self._recording} if self._destination.path else ():
+            with suppress(OSError):  # it is not empty
+                os.rmdir(self._shelf.path_of(f"{FOLDER}/{name}"))
+
+    def save_record(self, newest: Backup, outline: Outline, confirmed: str | None) -> None:
+        """Without the record, older backups only stay. So a full disk is no reason to fail."""
+        settings, directory = self._settings, self._destination.path
+        record = replace(
+            self._record,
+            mount=mount_point(directory) if directory else "",
+            newest=listed(newest),
+            outline=outline,
+            recording=newest.label.recording,
+            confirmed=confirmed or self._record.confirmed,
+            damaged=sorted(self._damaged),
+        )
+        with suppress(OSError):
+            write_record(settings.data, record)
+        remember_directory(settings.cluster, self._destination.location)

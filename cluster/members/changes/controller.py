@@ -1,0 +1,289 @@
+"""Takes the steps of membership changes until the actual state is the intended one.
+
+`cluster.members.changes.next_step` chooses each step. A change that fails before it has had an
+effect is cancelled. Any other stays recorded, and is tried again until it is complete, also by the
+next supervisor.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import Final
+
+from conclave.cluster.host.deadline import Deadline
+from conclave.cluster.host.refusal import refusal
+from conclave.cluster.members.changes.change import Change, Changes
+from conclave.cluster.members.changes.next_step import (
+    Actual,
+    Step,
+    has_begun,
+    next_step,
+)
+from conclave.cluster.members.changes.steps import Steps
+from conclave.cluster.members.commands import INTERRUPTED
+from conclave.cluster.members.requests import (
+    CALL_S,
+    COMING,
+    Requests,
+    deadline_after,
+    left_ms,
+)
+from conclave.cluster.members.transfers import Transfers
+from conclave.cluster.model.document import Event
+from conclave.cluster.model.errors import ClusterError, NotReady, WaitTimeout
+from conclave.cluster.model.hints import AS_ROOT, for_cluster
+from conclave.cluster.model.state import DOWN, State
+from conclave.cluster.operations.caller import caller_has_left
+from conclave.cluster.operations.reconciliation import Unfinished
+from conclave.cluster.settings.config import ClusterPaths
+from conclave.cluster.supervisor.catching_up import reporting
+from conclave.cluster.supervisor.status import recovery_hint
+from conclave.cluster.supervisor.supervisor import Supervisor
+from conclave.cluster.supervisor.table import Node
+from conclave.progress import report
+
+ATTEMPT_MS: Final = 8_000
+"""Limits an attempt without a command. etcd refuses changes for 5 s after a member's start."""
+CHECK_S: Final = 2.0
+"""Time to find out whether a failed change had an effect. The client waits 5 s for the response."""
+DOWN_MS: Final = 2_000
+"""Time for the members to promote a node that is down, which they do if it had caught up."""
+APPLY_MS: Final = 5_000
+"""Time for a promoted node to apply its promotion. Until then, it refuses writes."""
+AGAIN: Final = ", then run the command again"
+
+
+class Controller:
+    """The changes of one cluster. Callers of the methods that take steps must have the turn."""
+
+    def __init__(
+        self,
+        supervisor: Supervisor,
+        steps: Steps,
+        paths: ClusterPaths,
+        requests: Requests,
+        transfers: Transfers,
+    ) -> None:
+        self._supervisor = supervisor
+        self.steps = steps
+        self._paths = paths
+        self._requests = requests
+        self._transfers = transfers
+        self.changes = Changes(paths)
+        self._inherited = self.changes.by_node
+        """The changes of an earlier supervisor that this one has not tried yet."""
+        self._obstacles: dict[str, ClusterError] = {}
+        """The error of the last attempt, by node."""
+        if supervisor.config.capabilities.runs_members:
+            supervisor.events.follow(self._on_event)
+
+    def unfinished(self) -> list[Unfinished]:
+        return [
+            Unfinished(each.command, self._text(each)) for each in self.changes.by_node.values()
+        ]
+
+    async def attempt(self) -> None:
+        """Nodes that have joined go first, because only one learner is allowed."""
+        changes, nodes = self.changes.by_node.values(), self._supervisor.nodes
+        for change in sorted(changes, key=lambda change: change.node not in nodes):
+            await self._attempt(change)
+        self._inherited.clear()
+
+    async def resume(self) -> None:
+        """Try the changes of an earlier supervisor, if this one has not yet."""
+        if self._inherited:
+            await self.attempt()
+
+    async def compare(self, deadline: Deadline) -> None:
+        """Follow the changes that were made with etcdctl while no supervisor ran."""
+        members = await self._requests.ask(
+            lambda members, endpoints: members.learners(endpoints, CALL_S), deadline
+        )
+        self._supervisor.nodes.take_members(members)
+        for node in self._supervisor.nodes:
+            if node.member_id not in members:
+                await self.steps.retire(node.name)
+
+    async def observe(self, name: str, deadline: Deadline, call_s: float = CALL_S) -> Actual:
+        """Ask the leader for the members, and add what the supervisor knows of a node."""
+        url = self.steps.peer_url(name)
+        members, unstarted_id = await self._requests.ask(
+            lambda members, endpoints: members.membership(endpoints, url, call_s), deadline
+        )
+        for node in self._supervisor.nodes:
+            node.learner = members.get(node.member_id, node.learner)
+        return await self.steps.observe(name, Actual(members, unstarted_id=unstarted_id))
+
+    async def perform(
+        self, change: Change, actual: Actual, deadline: Deadline, *, joins: bool = True
+    ) -> None:
+        """Record a change, and take its steps. Without `joins`, stop before a member is added.
+
+        Raises:
+            ClusterError: a step has failed. The message says if the change goes on.
+        """
+        if caller_has_left():  # it has reported that nothing was changed
+            raise ClusterError(f"skipped, {INTERRUPTED}")
+        try:
+            self.changes.record(change)
+        except OSError as failure:
+            raise self._disk_error(failure, AGAIN) from failure
+        self._obstacles.pop(change.node, None)
+        try:
+            await self._take_steps(change, actual, deadline, joins=joins)
+        except (ClusterError, OSError) as failure:
+            error = self._note_obstacle(change, failure)
+            with suppress(ClusterError, OSError):
+                await self._cancel_unless_begun(change, deadline_after(0), CHECK_S)
+            if self.changes.by_node.get(change.node) is not change:
+                if isinstance(failure, OSError):
+                    error = self._disk_error(failure, AGAIN)
+                raise error from None
+            raise type(error)(
+                f"{error.message}; '{change}' is unfinished, and the supervisor keeps trying",
+                hint=self._hint(change, error),
+                data=error.data,
+            ) from failure
+
+    async def _attempt(self, change: Change) -> None:
+        deadline = deadline_after(ATTEMPT_MS)
+        try:
+            if actual := await self._cancel_unless_begun(change, deadline, CALL_S):
+                await self._take_steps(change, actual, deadline)
+        except (ClusterError, OSError) as failure:
+            self._note_obstacle(change, failure)
+
+    async def _cancel_unless_begun(
+        self, change: Change, deadline: Deadline, call_s: float
+    ) -> Actual | None:
+        """Returns the actual state; None = the change is cancelled."""
+        # A request without a response may still be committed, but not after a later write.
+        await self._requests.ask(
+            lambda members, endpoints: members.commit_write(endpoints[0], call_s), deadline
+        )
+        actual = await self.observe(change.node, deadline, call_s)
+        if has_begun(change, actual):
+            return actual
+        self.changes.cancel(change)
+        self._supervisor.events.append("change.cancelled", change.node, command=change.command)
+        return None
+
+    def _disk_error(self, failure: OSError, then: str = "") -> ClusterError:
+        data = self._paths.data
+        hint = f"free space or repair the disk of {data}{then}"
+        return ClusterError(refusal(failure, data).message, hint=hint)
+
+    def _note_obstacle(self, change: Change, failure: ClusterError | OSError) -> ClusterError:
+        error = self._disk_error(failure) if isinstance(failure, OSError) else failure
+        self._obstacles[change.node] = error
+        return error
+
+    def _text(self, change: Change) -> str:
+        if (error := self._obstacles.get(change.node)) is None:
+            return f"'{change}' is in progress"
+        return f"'{change}' is unfinished: {error.message}; next: {self._hint(change, error)}"
+
+    def _hint(self, change: Change, error: ClusterError) -> str:
+        if without_quorum := recovery_hint(self._supervisor):
+            return without_quorum
+        hint = error.hint or "conclave wait healthy"
+        if hint == AS_ROOT:
+            verb = "remove" if change.command == "remove" else "replace"
+            hint = f"conclave {verb} {change.node} --user root"
+        return for_cluster(self._supervisor.config.name, hint)
+
+    def _on_event(self, event: Event) -> None:
+        """A node that was leaving or joining may have no vote, so its exit must not fail `up`.
+        `observe` finds its real role."""
+        if event["type"] == "node.exited" and event["node"] in self._inherited:
+            self._supervisor.nodes[event["node"]].learner = True
+
+    # Steps.
+
+    async def _take_steps(
+        self, change: Change, actual: Actual, deadline: Deadline, *, joins: bool = True
+    ) -> None:
+        """The members are not listed again after a step, because the leader may have left."""
+        name, members, steps = change.node, dict(actual.members), self.steps
+        while True:
+            step = next_step(change, await steps.observe(name, Actual(members)))
+            node = self._supervisor.nodes.get(name)
+            match step:
+                case Step.REMOVE:
+                    await self._remove(change.old_id, node, deadline)
+                    del members[change.old_id]
+                case Step.RETIRE:
+                    await steps.retire(name)
+                case Step.JOIN if not joins:
+                    return
+                case Step.JOIN:
+                    members[await self._join(name, deadline)] = True
+                case Step.START if node is not None:
+                    await steps.start(name, deadline)
+                case Step.CATCH_UP if node is not None:
+                    await steps.catch_up(name, deadline)
+                case Step.PROMOTE if node is not None:
+                    await self.promote(node, deadline)
+                    members[node.member_id] = False
+                case Step.DONE:
+                    self.changes.finish(change)
+                    self._supervisor.events.append("change.finished", name, command=change.command)
+                    report(f"'{change}' is complete", 0)
+                    return
+                case _:
+                    raise steps.down_error(name)
+
+    async def _remove(self, member_id: int, node: Node | None, deadline: Deadline) -> None:
+        """A removed leader costs the clients an election timeout, which only a drill may want."""
+        if node is not None and not self._supervisor.config.capabilities.injects_faults:
+            with suppress(ClusterError):
+                await self._transfers.hand_over(node)
+        await self._requests.ask(
+            lambda members, endpoints: members.remove(endpoints, member_id, CALL_S),
+            deadline,
+            avoid=node,
+        )
+
+    async def _join(self, name: str, deadline: Deadline) -> int:
+        """Add a learner and its node; returns its ID."""
+        self.steps.prepare(name)
+        peer_url = self.steps.peer_url(name)
+        self._supervisor.joining = name
+        try:
+            member_id = await self._requests.ask(
+                lambda members, urls: members.add_learner(urls, peer_url, CALL_S), deadline
+            )
+        finally:
+            self._supervisor.joining = None
+        self.steps.admit(name, member_id)
+        return member_id
+
+    async def promote(self, node: Node, deadline: Deadline) -> None:
+        """Make a learner a voter, as soon as it has caught up."""
+        down = node.state in DOWN - COMING and not node.timers
+        if down:  # waiting does not help it to catch up
+            deadline = deadline_after(min(DOWN_MS, left_ms(deadline)))
+        try:
+            with reporting([node], self._supervisor.nodes):
+                await self._requests.ask(
+                    lambda members, endpoints: members.promote(endpoints, node.member_id, CALL_S),
+                    deadline,
+                )
+        except NotReady as error:
+            if down:
+                error.hint = f"conclave start {node.name}"
+            raise
+        await self._supervisor.until(
+            lambda: not node.learner, left_ms(deadline), f"waiting for {node.name} to be promoted"
+        )
+        with suppress(WaitTimeout):  # the promotion is committed, even if the node is cut off
+            await self._supervisor.until(
+                lambda: not _serves_as_learner(node),
+                deadline_after(min(APPLY_MS, left_ms(deadline))),
+                f"waiting for {node.name} to apply its promotion",
+            )
+
+
+def _serves_as_learner(node: Node) -> bool:
+    page = node.page.status()
+    return node.state is State.RUNNING and page is not None and bool(page.is_learner)

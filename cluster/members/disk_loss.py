@@ -1,0 +1,79 @@
+"""Takes the stores away from killed nodes, for `kill --lose-disk`. Nothing is deleted."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from conclave.cluster.model.document import LostDisks
+from conclave.cluster.model.errors import BadRequest, ClusterError, Conflict
+from conclave.cluster.resources import aside
+from conclave.cluster.settings.config import ClusterPaths, Identity
+from conclave.cluster.supervisor.supervisor import Supervisor
+from conclave.wording import command_for
+
+
+class DiskLoss:
+    """The disks of one command. They share a directory with those that are still missing."""
+
+    def __init__(self, supervisor: Supervisor, paths: ClusterPaths, identity: Identity) -> None:
+        self._supervisor = supervisor
+        self._paths = paths
+        self._identity = identity
+        earlier = aside.taken_disks(paths, identity)
+        self._place = earlier.place if earlier else aside.new_place(paths, "disk")
+        self._lost: list[str] = []
+
+    def check(self, nodes: Iterable[str]) -> None:
+        """Check that the stores can be moved, before a node is killed for it.
+
+        Raises:
+            BadRequest, Conflict: they cannot.
+        """
+        if not self._supervisor.config.capabilities.runs_members:
+            raise BadRequest("conclave does not manage the data of an external etcd")
+        if self._supervisor.stores_in_use:
+            raise Conflict("another command is using the stores", hint=self._command("status"))
+        aside.check_movable(self._paths, tuple(nodes))
+
+    def lose(self, node: str) -> bool:
+        """Set the store of a node without a process aside; False = it has none.
+
+        Raises:
+            ClusterError: it cannot be moved.
+        """
+        self.check([node])
+        if not self._has_store(node):
+            return False
+        try:
+            aside.create(self._place, self._identity.cluster_id)
+            for file in (*aside.OLD_FILES, "db.mark"):
+                aside.set_aside(self._paths.folder(node) / file, self._place / node)
+        except OSError as error:
+            text = f"cannot move the data of {node} to {self._place}: {error.strerror}"
+            raise ClusterError(text, hint=self._command("doctor")) from error
+        self._lost.append(node)
+        self._supervisor.nodes[node].store_fault = "a command has set it aside"
+        self._supervisor.events.append("node.disk_lost", node, set_aside=str(self._place))
+        return True
+
+    def result(self) -> LostDisks | None:
+        """Where the data is, and how the cluster is repaired; None = no store was moved."""
+        if not self._lost:
+            return None
+        nodes = self._supervisor.nodes
+        voters = [node.name for node in nodes if not node.learner]
+        taken = aside.taken_disks(self._paths, self._identity)
+        if not nodes.lacks_quorum or sum(map(self._has_store, voters)) >= nodes.quorum_needed:
+            lacking = (node.name for node in nodes if not self._has_store(node.name))
+            repair = self._command(f"replace {' '.join(lacking)}")
+        elif taken and taken.has_every_write(voters):
+            repair = aside.restore_command(taken.place, self._supervisor.config.name)
+        else:
+            repair = self._command("recover")
+        return {"nodes": sorted(self._lost), "set_aside": str(self._place), "next": repair}
+
+    def _has_store(self, node: str) -> bool:
+        return self._paths.database(node).exists()
+
+    def _command(self, words: str) -> str:
+        return command_for(self._supervisor.config.name, words)

@@ -1,0 +1,1 @@
+"""Gives a running cluster other settings, one node at a time."""

@@ -1,0 +1,34 @@
+"""No caller goes around the gate. The import contracts keep the commands from the drivers; this
+test finds the calls that need no import."""
+
+import ast
+from pathlib import Path
+
+CLUSTER = Path(__file__).parents[3] / "cluster"
+ACTIONS = {"start", "start_quietly", "restart", "stop", "end"}
+ACTORS = ("driver", "supervisor", "control", "keeper")
+CALLERS = {
+    "members/gate.py": "the gate",
+    "drivers/supervised.py": "a driver",
+    "drivers/machines/driver.py": "a driver",
+    "drivers/local/placement.py": "all stores are replaced, and each process checks its own",
+    "daemon/startup.py": "`up`; each process checks its store",
+    "daemon/daemon.py": "`down`",
+}
+
+
+def acts_on_a_member(node):
+    if not (isinstance(node, ast.Attribute) and node.attr in ACTIONS):
+        return False
+    actor = ast.unparse(node.value).partition("(")[0].rpartition(".")[2]
+    return actor.lstrip("_").startswith(ACTORS)
+
+
+def test_only_the_gate_and_the_drivers_start_and_stop_members():
+    found = {
+        str(path.relative_to(CLUSTER))
+        for path in CLUSTER.rglob("*.py")
+        if any(map(acts_on_a_member, ast.walk(ast.parse(path.read_text()))))
+    }
+
+    assert found == CALLERS.keys()
