@@ -9,6 +9,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from enum import IntEnum
 
+from conclave.cluster.model.hints import Hint
+
 
 class Exit(IntEnum):
     """The exit codes of `conclave`."""
@@ -66,7 +68,7 @@ class Failure(Exception):
     Args:
         message: what failed.
         cause: the likely reason; several lines are possible.
-        hint: the next command to type.
+        hint: what to do next. A string has only prose.
         data: facts for `--json`, for example the nodes that failed.
         socket_code: the code of the same error on the management socket; "" = it has none.
     """
@@ -77,7 +79,7 @@ class Failure(Exception):
         *,
         code: Exit = Exit.FAILED,
         cause: str = "",
-        hint: str = "",
+        hint: Hint | str = "",
         data: Mapping[str, object] | None = None,
         socket_code: str = "",
     ) -> None:
@@ -85,11 +87,17 @@ class Failure(Exception):
         self.message = message
         self.code = code
         self.cause = cause
-        self.hint = hint
+        self.advice = Hint(hint)
+        """The hint as a value. Code that passes it on, or extends it, uses this."""
         self.data = dict(data or {})
         self.socket_code = socket_code
         self.choices: list[str] = []
         """Complete commands of which the user chooses one. They replace `hint`."""
+
+    @property
+    def hint(self) -> str:
+        """The hint as text, for people."""
+        return str(self.advice)
 
 
 class UsageMistake(Exception):
