@@ -5,6 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from conclave.cluster.model.errors import Conflict
+from conclave.cluster.model.hints import Hint, command, then
 
 BACKEND = Path("snap", "db")
 """Source: etcd, server/storage/datadir: the backend is `DATA-DIR/member/snap/db`."""
@@ -17,15 +18,15 @@ def refuse_etcd(directory: Path) -> None:
         Conflict: it would; the hint says how to import the data.
     """
     beside = "which a new cluster would not use"
+    importing = then("etcdctl snapshot save FILE", command("up", from_snapshot="FILE"))
     if (directory / "member" / "conclave.json").exists():
         raise Conflict(
             f"{directory} contains conclave-etcd data, {beside}",
-            hint="etcdctl snapshot save FILE, then conclave up --from-snapshot FILE",
+            hint=importing,
         )
     for found in (directory / "member" / BACKEND, directory / BACKEND):
         if found.exists():
             raise Conflict(
                 f"{directory} contains etcd data, {beside}",
-                hint="etcdctl snapshot save FILE, then conclave up --from-snapshot FILE; "
-                f"if that etcd is stopped, FILE is {found}",
+                hint=Hint(importing, f"; if that etcd is stopped, FILE is {found}"),
             )

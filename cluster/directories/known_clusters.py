@@ -29,6 +29,7 @@ from conclave.cluster.host.places import (
 )
 from conclave.cluster.model.capabilities import Capabilities, capabilities_in
 from conclave.cluster.model.errors import Held
+from conclave.cluster.model.hints import command
 
 WIPED = "cluster.wiped"
 """The name of `cluster.json` while the data is being deleted."""
@@ -141,7 +142,7 @@ def expect_down(name: str, patience_s: float = EXIT_TIMEOUT_S) -> KnownCluster:
             raise Held(
                 f"cluster {name!r} is running (supervisor {known.pid}), but its management socket "
                 "is unreachable",
-                hint=f"conclave down -c {name}",
+                hint=command("down").on(name),
                 data={"directory": str(known.directory), "pid": known.pid},
             )
         time.sleep(POLL_S)

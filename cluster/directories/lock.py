@@ -8,6 +8,7 @@ from pathlib import Path
 
 from conclave.cluster.host.accounts import check_may_write
 from conclave.cluster.model.errors import Held
+from conclave.cluster.model.hints import command, either
 from conclave.transport.claim import Claim, Claimed
 
 CLAIM_POLLS = 5
@@ -45,6 +46,6 @@ def claim(path: Path, directory: Path) -> Claim:
         pid = int(error.holder) if error.holder.isdigit() else None
         raise Held(
             f"{directory} is in use by supervisor {pid or 'unknown'}",
-            hint="conclave status, or use another name (-c), or conclave up --data DIR",
+            hint=either(command("status"), "use another name (-c)", command("up", data="DIR")),
             data={"directory": str(directory), "pid": pid},
         ) from error

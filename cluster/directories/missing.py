@@ -19,7 +19,6 @@ from contextlib import suppress
 from glob import glob
 from itertools import chain, count
 from pathlib import Path
-from shlex import quote
 
 from conclave.cluster.directories.known_clusters import (
     custom_directory,
@@ -39,6 +38,7 @@ from conclave.cluster.host.places import (
     write_json,
 )
 from conclave.cluster.model.errors import Conflict, StartFailed
+from conclave.cluster.model.hints import Hint, again, command, separated, then
 
 
 def record_location(name: str, directory: Path) -> None:
@@ -76,9 +76,11 @@ def _write_spare(name: str, document: Mapping[str, object], file: Path) -> None:
     except OSError as error:
         raise StartFailed(
             f"cannot record the new data directory of {name!r} in {file.parent} or {spare.parent}: "
-            f"{error.strerror}; a later conclave up would serve outdated data",
-            hint=f"make one of them writable, or use a new name: conclave up -c {unused_name()} "
-            f"--data {quote(str(document['directory']))}",
+            f"{error.strerror}; a later `conclave up` would serve outdated data",
+            hint=Hint(
+                "make one of them writable, or use a new name: ",
+                command("up", data=str(document["directory"])).on(unused_name()),
+            ),
         ) from error
 
 
@@ -110,27 +112,25 @@ def check_location(name: str, named: Path | None) -> None:
     if directory is None or (named and os.path.realpath(named) != os.path.realpath(directory)):
         return
     check_no_stores(directory)
+    restore = then("mount or restore that directory", again())
     if older := older_copy(name):
         is_deleted = was_deleted(name, directory)
-        first = (
-            f"to delete that too: conclave rm -c {name}"
-            if is_deleted
-            else "mount or restore that directory, then run the command again"
-        )
+        first = Hint("to delete that too: ", command("rm", name)) if is_deleted else restore
+        go_on = command("up", data=str(older)).on(name)
         raise Conflict(
             f"cluster {name!r} was last served from {directory}, where its data "
             f"{'was deleted' if is_deleted else 'is missing'}; {older} has an older copy",
-            hint=f"{first}; to go on with the older copy: conclave up -c {name} --data "
-            f"{quote(str(older))}",
+            hint=Hint(first, "; to go on with the older copy: ", go_on),
             data={"directory": str(directory)},
         )
     if not (named and was_deleted(name, directory)):
-        has_backups = os.path.exists(backups_location_file(name))
+        moved = Hint("if it has moved: ", command("up", data="DIR"))
+        lost = Hint("if it is lost for good: ", command("rm", name))
+        if os.path.exists(backups_location_file(name)):
+            lost = then(lost, command("up", from_snapshot="FILE"))
         raise Conflict(
             f"the data of cluster {name!r} is missing from {directory}",
-            hint=f"mount or restore that directory, then run the command again; if it has moved: "
-            f"conclave up -c {name} --data DIR; if it is lost for good: conclave rm -c {name}"
-            + (f", then conclave up -c {name} --from-snapshot FILE" if has_backups else ""),
+            hint=separated("; ", restore, moved, lost).on(name),
             data={"directory": str(directory)},
         )
 
@@ -148,14 +148,13 @@ def check_no_stores(directory: Path) -> None:
         )
 
 
-def hint_without_settings(directory: Path) -> str:
+def hint_without_settings(directory: Path) -> Hint:
     """The hint for a data directory whose `cluster.json` cannot be used."""
-    name = unused_name()
-    engine = " --engine etcd" if glob("n[0-9]*/db/member", root_dir=directory) else ""
-    return (
-        "restore the file, or copy the data to a new cluster, and add options such as --tls: "
-        f"conclave up{engine} -c {name}, then conclave snapshot restore {quote(str(directory))} "
-        f"-c {name}"
+    engine = "etcd" if glob("n[0-9]*/db/member", root_dir=directory) else None
+    copy = then(command("up", engine=engine), command("snapshot.restore", str(directory)))
+    return Hint(
+        "restore the file, or copy the data to a new cluster, and add options such as --tls: ",
+        copy.on(unused_name()),
     )
 
 
@@ -171,12 +170,11 @@ def location_warnings(name: str, named: Path) -> list[str]:
     try:
         owner = read_json(named / "cluster.json")["config"]["name"]
     except (OSError, ValueError, KeyError, TypeError):
-        back = f"conclave down -c {name}, then conclave up -c {name} --data"
         if missing := absent_clusters().get(name):
             text = f"{name} is a new, empty cluster, and its data is missing from {missing}"
-            return [f"{text}; if that data is in DIR: {back} DIR"]
-        text = f"{name} is a new, empty cluster; to return to the previous one: {back}"
-        return [f"{text} {quote(str(last))}"] if custom_directory(name) else []
+            return [f"{text}; if that data is in DIR: {_restart_in('DIR', name)}"]
+        text = f"{name} is a new, empty cluster; to return to the previous one"
+        return [f"{text}: {_restart_in(str(last), name)}"] if custom_directory(name) else []
     if owner != name:
         return [f"{named} had the data of cluster {owner!r}, and now belongs to {name!r}"]
     text = (
@@ -184,6 +182,10 @@ def location_warnings(name: str, named: Path) -> list[str]:
         "restart the clients that watch"
     )
     return [text] if _is_behind(named, last) else []
+
+
+def _restart_in(directory: str, name: str) -> Hint:
+    return then(command("down"), command("up", data=directory)).on(name)
 
 
 def _is_behind(copy: Path, last: Path) -> bool:

@@ -33,6 +33,7 @@ from conclave.cluster.host.places import (
 )
 from conclave.cluster.host.reports import keep_reports
 from conclave.cluster.model.errors import ClusterError, Held
+from conclave.cluster.model.hints import again, command, then
 from conclave.cluster.model.names import NODE_NAME
 
 CLUSTER_FOLDERS = re.compile(
@@ -120,7 +121,7 @@ def without_supervisor(directory: Path) -> Iterator[None]:
             pid = holder(lock)
             raise Held(
                 f"{directory} is in use by supervisor {pid or 'unknown'}",
-                hint="conclave ls",
+                hint=command("ls"),
                 data={"directory": str(directory), "pid": pid},
             ) from None
         except OSError:
@@ -158,7 +159,7 @@ def remove_data(directory: Path, keep: Collection[str] = ()) -> bool:
     except OSError as error:
         raise ClusterError(
             f"cannot save the drill reports in {directory}: {error.strerror or error}",
-            hint="make the directory writable, then run the command again",
+            hint=then("make the directory writable", again()),
         ) from error
     order = {name: rank for rank, name in enumerate(IDENTIFYING_FILES, 1)}
     try:
@@ -176,7 +177,7 @@ def remove_data(directory: Path, keep: Collection[str] = ()) -> bool:
     except OSError as error:
         raise ClusterError(
             f"cannot delete {error.filename or directory}: {error.strerror}",
-            hint="make the directory writable, then run the command again",
+            hint=then("make the directory writable", again()),
         ) from error
     with suppress(OSError):  # not empty: other files are the user's
         directory.rmdir()

@@ -14,6 +14,7 @@ from shlex import quote
 
 from conclave.cluster.directories.known_clusters import known_clusters
 from conclave.cluster.model.errors import Conflict
+from conclave.cluster.model.hints import again, then
 from conclave.progress import Step, also_listening
 from conclave.store.space import free_bytes, reserve_on
 from conclave.wording import format_needed
@@ -46,14 +47,17 @@ def check_room(
     free = free_bytes(directory)
     if free >= needed_bytes + reserve:
         return
-    needs = [f"about {format_needed(needed_bytes)} for {what}"] * bool(needed_bytes)
-    needs += [f"{format_needed(reserve)} for the running nodes"] * bool(reserve)
-    lacking = (
+    needs = []
+    if needed_bytes:
+        needs.append(f"about {format_needed(needed_bytes)} for {what}")
+    if reserve:
+        needs.append(f"{format_needed(reserve)} for the running nodes")
+    missing = (
         format_needed(needed_bytes + later_bytes + reserve - free) if needed_bytes else "more space"
     )
     raise DiskLow(
         f"there is not enough space for {what} in {directory}",
-        hint=f"free {lacking} there (df -h {quote(str(directory))}), then run the command again",
+        hint=then(f"free {missing} there (df -h {quote(str(directory))})", again()),
         data={"cause": f"{free >> 20} MiB are left, but conclave needs {', and '.join(needs)}"},
     )
 

@@ -19,7 +19,6 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from shlex import quote
 from typing import Final
 
 from conclave.atomic_file import sync_path
@@ -41,6 +40,7 @@ from conclave.cluster.host.ownership import make_folder, open_new
 from conclave.cluster.host.places import data_root
 from conclave.cluster.host.reports import keep_reports
 from conclave.cluster.model.errors import ClusterError
+from conclave.cluster.model.hints import Hint, command
 from conclave.store.space import free_bytes, reserve_for
 
 PLACE: Final = re.compile(r"wiped-\d{8}T\d{6}Z-[0-9a-f]{6}")
@@ -95,13 +95,13 @@ def is_whole(place: Path) -> bool:
     return os.path.exists(place / "cluster.json")
 
 
-def return_command(name: str, place: Path) -> str:
+def return_command(name: str, place: Path) -> Hint:
     """The command that starts the cluster again, with its data and settings. If a newer cluster
     has the name, the command restores the data into that one."""
     known = describe(name)
     if known.state == "running" or is_whole(known.directory):
-        return f"conclave snapshot restore {quote(str(place))} -c {name}"
-    return f"conclave up -c {name} --data {quote(str(place))}"
+        return command("snapshot.restore", str(place)).on(name)
+    return command("up", data=str(place)).on(name)
 
 
 def places(name: str = "*") -> dict[Path, str]:
@@ -162,8 +162,11 @@ def _filled(name: str, directory: Path, place: Path, *, may_link: bool = True) -
     except OSError as error:
         raise ClusterError(
             f"cannot set the data of cluster {name!r} aside in {place.parent}: {error.strerror}",
-            hint=f"free space or repair the disk; or, if you mean {name} and no longer need its "
-            f"data: conclave down --wipe -c {name}",
+            hint=Hint(
+                f"free space or repair the disk; or, if you mean {name} and no longer need its "
+                "data: ",
+                command("down", wipe=True).on(name),
+            ),
         ) from error
     finally:
         if not is_whole(place):

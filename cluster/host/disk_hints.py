@@ -14,6 +14,7 @@ from pathlib import Path
 from shlex import quote
 from typing import NamedTuple
 
+from conclave.cluster.model.hints import Hint, command, then
 from conclave.cluster.model.names import NAME
 
 SETTINGS_BYTES_MAX = 1 << 20
@@ -55,21 +56,22 @@ def remount(path: Path) -> str:
     return f"mount -o remount,rw {quote(str(mount))}"
 
 
-def or_elsewhere(repair: str, path: Path) -> str:
+def or_elsewhere(repair: Hint | str, path: Path) -> Hint:
     """Add the commands that take the data at a path to another disk. DIR is a new directory there.
 
     The data is moved if possible, because that frees its disk.
     """
     cluster = cluster_at(path)
     if cluster is None or not cluster.name or cluster.is_ephemeral:
-        return repair
+        return Hint(repair)
     directory, name = cluster.directory, cluster.name
-    source, down, up = quote(str(directory)), f"conclave down -c {name}", f"conclave up -c {name}"
+    source, down = quote(str(directory)), command("down").on(name)
     if directory == _data_root() / name and _is_movable(directory):
-        move = f"mkdir -p DIR, then mv -t DIR {source}, then {up} --data DIR/{name}"
-        return f"{repair}; or, to use another disk: {down}, then {move}"
-    copy = f"cp -ai {source}/. DIR, then {up} --data DIR"
-    return f"{repair}; or, to use a copy: {down}, then {copy}"
+        up = command("up", data=f"DIR/{name}").on(name)
+        move = then(down, "mkdir -p DIR", f"mv -t DIR {source}", up)
+        return Hint(repair, "; or, to use another disk: ", move)
+    copy = then(down, f"cp -ai {source}/. DIR", command("up", data="DIR").on(name))
+    return Hint(repair, "; or, to use a copy: ", copy)
 
 
 def _is_movable(directory: Path) -> bool:

@@ -12,9 +12,10 @@ from collections.abc import Iterable
 
 import msgspec
 
+from conclave.cluster.model.hints import command, then
 from conclave.start import PROGRAM
 
-HINT = "conclave down, then conclave up"
+HINT = then(command("down"), command("up"))
 
 
 class Installation:

@@ -17,6 +17,7 @@ from pathlib import Path
 
 from conclave.cluster.host.accounts import check_may_write, is_trusted, user_name
 from conclave.cluster.model.errors import Conflict
+from conclave.cluster.model.hints import Hint
 
 FILE_MODE = 0o600
 FOLDER_MODE = 0o700
@@ -239,7 +240,7 @@ def inner_folder(path: Path) -> None:
     if is_foreign(path):
         error = not_ours(path)
         if path.is_symlink():
-            error.hint = "remove the link, and move or mount its directory to that path"
+            error.advice = Hint("remove the link, and move or mount its directory to that path")
         raise error
 
 

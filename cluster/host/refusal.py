@@ -24,12 +24,12 @@ from shlex import quote
 from conclave.cluster.host.accounts import as_owner, other_owner, user_name
 from conclave.cluster.host.disk_hints import cluster_at, has_clusters, or_elsewhere, remount
 from conclave.cluster.model.errors import ClusterError, Conflict, StartFailed, WaitTimeout
+from conclave.cluster.model.hints import Hint, again, command, either, then
 
 VARIABLES = ("XDG_RUNTIME_DIR", "XDG_DATA_HOME", "XDG_CONFIG_HOME", "TMPDIR", "HOME")
 TEMPORARY = re.compile(r"conclave-\d+(?:(-ephemeral)|-[0-9a-f]{8})?")
 """Conclave's folders below /tmp or $TMPDIR."""
 CONTAINER_MARKS = ("/.dockerenv", "/run/.containerenv", "/var/run/secrets/kubernetes.io")
-AGAIN = "then run the command again"
 DENIED = (errno.EACCES, errno.EPERM)
 FULL = (errno.ENOSPC, errno.EDQUOT)
 MISSING = (errno.ENOENT, errno.ENOTDIR, errno.EEXIST, errno.ELOOP)
@@ -68,12 +68,14 @@ class Limit:
         return f"{self.what} limited to {self.now}{unit} (ulimit {self.option})"
 
     @property
-    def remedy(self) -> str:
+    def remedy(self) -> Hint:
         """The next command. A hard limit cannot be raised in the same shell."""
         soft, hard = resource.getrlimit(self.kind)
         if soft != hard:
-            return f"ulimit -S{self.option[1:]} hard, then run the command again"
-        return "run the command in a shell without this limit; /etc/security/limits.conf may set it"
+            return then(f"ulimit -S{self.option[1:]} hard", again())
+        return Hint(
+            "run the command in a shell without this limit; /etc/security/limits.conf may set it"
+        )
 
 
 MEMORY_ERRORS = (os.strerror(errno.ENOMEM), "MemoryError", "bad_alloc", "can't start new thread")
@@ -185,44 +187,46 @@ def refusal(error: OSError, path: Path) -> ClusterError:
     return Conflict(message, hint=hint, data={"cause": cause})
 
 
-def explain(error: OSError, path: Path) -> tuple[str, str]:
+def explain(error: OSError, path: Path) -> tuple[str, Hint]:
     """The likely cause of a system error, and the next command. The cause may be ""."""
     path = Path(os.fsdecode(error.filename)) if isinstance(error.filename, str | bytes) else path
     if error.errno in DENIED and (other := other_owner(path)) is not None:
-        return f"{user_name(other)} could not use the files that root would leave", as_owner(other)
+        cause = f"{user_name(other)} could not use the files that root would leave"
+        return cause, Hint(as_owner(other))
     if error.errno in DENIED:
         place = first_inaccessible(path)
         owner = place.stat().st_uid
         if owner == os.geteuid():
-            return f"{place} is not accessible to its owner", f"chmod u+rwx {quote(str(place))}"
+            cause = f"{place} is not accessible to its owner"
+            return cause, Hint(f"chmod u+rwx {quote(str(place))}")
         cause = f"{place} belongs to {user_name(owner)}, not to {user_name(os.geteuid())}"
         return cause, advice(place)
     if error.errno == errno.EROFS:
-        kept = or_elsewhere(f"{remount(path)}, {AGAIN}", path)
-        moved = f"export {variable_of(path)}=DIR"
+        kept = or_elsewhere(then(remount(path), again()), path)
+        moved = Hint(f"export {variable_of(path)}=DIR")
         return "the file system is read-only", kept if leaves_data(path) else moved
     if error.errno in FULL:
-        kept = or_elsewhere(f"{free_space(path)}, {AGAIN}", path)
-        moved = f"{free_space(path)}, or export {variable_of(path)}=DIR on another disk"
+        kept = or_elsewhere(then(free_space(path), again()), path)
+        moved = either(free_space(path), f"export {variable_of(path)}=DIR on another disk")
         return "the disk is full, or a quota is exceeded", kept if leaves_data(path) else moved
     if error.errno in (errno.ENOTDIR, errno.EEXIST) and not (place := existing(path)).is_dir():
-        hint = f"export {variable_of(place)}=DIR"
+        hint = Hint(f"export {variable_of(place)}=DIR")
         if leaves_data(place):
-            hint = f"mv {quote(str(place))} DIR, {AGAIN}"
+            hint = then(f"mv {quote(str(place))} DIR", again())
         return f"{place} is a file, not a directory", hint
     if error.errno == errno.ELOOP and os.path.exists(path):
         return (
             f"{path} is a symbolic link, which conclave does not follow",
-            f"rm {quote(str(path))}",
+            Hint(f"rm {quote(str(path))}"),
         )
     if error.errno in MISSING and (link := dangling(path)) is not None:
-        target = os.readlink(link)
-        return f"{link} is a link to {target}, which does not exist", f"mount it, or rm {link}"
+        cause = f"{link} is a link to {os.readlink(link)}, which does not exist"
+        return cause, either("mount it", f"rm {quote(str(link))}")
     if (limit := limit_behind(error.strerror or str(error))) is not None:
         return limit.text, limit.remedy
     if cluster_at(path) is not None:
-        return "", or_elsewhere(f"free space or repair the disk, {AGAIN}", path)
-    return "", "conclave doctor; XDG_RUNTIME_DIR and --data select the directories"
+        return "", or_elsewhere(then("free space or repair the disk", again()), path)
+    return "", Hint(command("doctor"), "; XDG_RUNTIME_DIR and --data select the directories")
 
 
 def leaves_data(path: Path) -> bool:
@@ -236,33 +240,34 @@ def free_space(path: Path) -> str:
     return f"free some space (df -h {quote(str(existing(path)))})"
 
 
-def advice(place: Path) -> str:
+def advice(place: Path) -> Hint:
     """The next command for a file or folder that belongs to another user, or is a link."""
     variable = variable_of(place)
     if is_volume(os.environ.get(variable, "")):
-        return (
+        return Hint(
             f"chown -R {os.geteuid()} DIR, the directory mounted at {os.environ[variable]}, or "
             f"start the container with --user {place.lstat().st_uid}"
         )
     if place.is_symlink() and cluster_at(place.parent) is not None:
-        return f"rm {quote(str(place))}, {AGAIN}"
+        return then(f"rm {quote(str(place))}", again())
     # After `su`, the variable still names the clusters of the previous user.
     home = Path(os.environ.get(variable, "/nonexistent"))
     is_inherited = place.is_relative_to(home) and not is_own(home)
     if leaves_data(place) and not (is_inherited or place.is_symlink()):
         if (cluster := cluster_at(place)) is not None:
-            return f"sudo chown -R {os.geteuid()} {quote(str(cluster.directory))}, {AGAIN}"
+            return then(f"sudo chown -R {os.geteuid()} {quote(str(cluster.directory))}", again())
         if not is_own(topmost_owned(place).parent):
-            return "use a directory that you can write to, or run the command as its owner"
+            return Hint("use a directory that you can write to, or run the command as its owner")
     if is_shared(place.parent):
-        return f"mkdir -pm 700 ~/.conclave && export {variable}=~/.conclave"
+        return Hint(f"mkdir -pm 700 ~/.conclave && export {variable}=~/.conclave")
     made = topmost_owned(place)
     if os.geteuid() != 0 and is_own(made.parent):
         # `sudo conclave up` has made it in a folder of this user.
-        return f"sudo chown -R {os.geteuid()} {quote(str(made))}"
+        return Hint(f"sudo chown -R {os.geteuid()} {quote(str(made))}")
     if variable != "HOME" and variable in os.environ:
-        return f"unset {variable}"  # `su` and `sudo` keep the variables of the previous user
-    return f"export {'XDG_DATA_HOME' if variable == 'HOME' else variable}=DIR"
+        # `su` and `sudo` keep the variables of the previous user.
+        return Hint(f"unset {variable}")
+    return Hint(f"export {'XDG_DATA_HOME' if variable == 'HOME' else variable}=DIR")
 
 
 def is_volume(folder: str) -> bool:

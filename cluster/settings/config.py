@@ -49,7 +49,6 @@ from dataclasses import asdict, dataclass, fields, replace
 from errno import EACCES
 from itertools import count
 from pathlib import Path
-from shlex import quote
 from typing import Any, Literal, NamedTuple, get_args
 from zlib import crc32
 
@@ -70,6 +69,7 @@ from conclave.cluster.host.places import (
 from conclave.cluster.model.capabilities import Capabilities, capabilities_in
 from conclave.cluster.model.document import OpenTo
 from conclave.cluster.model.errors import BadRequest, Conflict
+from conclave.cluster.model.hints import Hint, command, separated
 from conclave.cluster.model.names import NAME, NODE_NAME, NODES_MAX, node_number
 from conclave.cluster.model.state import RestartPolicy
 from conclave.cluster.settings import backups
@@ -703,8 +703,12 @@ def settle(wanted: ClusterConfig, stored: ClusterConfig | None) -> ClusterConfig
     if wanted.nodes != stored.nodes:
         raise Conflict(
             f"cluster {stored.name!r} has {stored.nodes} nodes, not {wanted.nodes}",
-            hint=f"conclave up -n {stored.nodes}, then resize it with conclave add or conclave "
-            "remove; for a separate cluster, choose another name with -c",
+            hint=Hint(
+                command("up", n=stored.nodes),
+                ", then resize it with ",
+                separated(" or ", command("add"), command("remove", "NODE")),
+                "; for a separate cluster, choose another name with -c",
+            ),
             data={"nodes": stored.nodes},
         )
     return replace(
@@ -734,8 +738,10 @@ def check_beginning(wanted: ClusterConfig, stored: ClusterConfig) -> None:
         raise Conflict(
             f"cluster {stored.name!r} already exists, and --from-snapshot applies only to new "
             "clusters",
-            hint="use another name (-c), or replace its data: conclave snapshot restore "
-            f"{quote(wanted.seed_path or 'FILE')} -c {stored.name}",
+            hint=Hint(
+                "use another name (-c), or replace its data: ",
+                command("snapshot.restore", wanted.seed_path or "FILE").on(stored.name),
+            ),
         )
 
 

@@ -20,6 +20,7 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from msgspec.structs import replace
 
 from conclave.cluster.model.document import HealthReason
+from conclave.cluster.model.hints import either
 from conclave.cluster.settings.config import ClusterConfig
 from conclave.cluster.settings.expiry import Expiries, renewal
 from conclave.cluster.settings.tls import Credentials
@@ -65,11 +66,11 @@ class ConnectionCheck:
         changed = [path for path, now in self._stamps.items() if now != self._accepted_stamps[path]]
         hint = renewal(self._config, changed or [self._credentials.server.cert_file])
         if "not yet valid" in self._refusal:
-            hint = f"check this machine's clock, or {hint}"
+            hint = either("check this machine's clock", hint)
         text = f"clients cannot connect: {self._refusal}"
         if changed and not any(path in text for path in changed):
             text += f" ({' and '.join(changed)} changed)"
-        return {"member": None, "code": "certificate", "text": text, "hint": hint}
+        return {"member": None, "code": "certificate", "text": text, "hint": str(hint)}
 
     def _file_stamps(self) -> dict[str, object]:
         return {

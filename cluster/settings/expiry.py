@@ -19,7 +19,7 @@ from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 
 from conclave.cluster.model.document import HealthReason
 from conclave.cluster.model.expiry import Expiry
-from conclave.cluster.model.hints import for_cluster
+from conclave.cluster.model.hints import Hint, command, separated, then
 from conclave.cluster.settings.config import ClusterConfig
 from conclave.cluster.settings.tls import Credentials
 from conclave.transport.tls import ClientFiles
@@ -86,7 +86,7 @@ class Expiries:
             leaf, *others = _load(client.cert)
             yield from _chain(leaf, [*others, *self._trusted])
 
-    def expiring(self, config: ClusterConfig, now_s: float) -> list[tuple[Expiry, str]]:
+    def expiring(self, config: ClusterConfig, now_s: float) -> list[tuple[Expiry, Hint]]:
         """The certificates that are still valid but expire soon, each with the hint to renew it."""
         near = [e for e in self.current() if e.is_near(now_s) and not e.has_passed(now_s)]
         return [(each, renewal(config, sorted({each.path for each in near}))) for each in near]
@@ -100,7 +100,7 @@ class Expiries:
                 "code": "certificate",
                 "text": f"the certificate {each.subject!r} in {each.path} expired at "
                 f"{each.not_after:%Y-%m-%d %H:%M:%S} UTC",
-                "hint": renewal(config, sorted({each.path for each in expired})),
+                "hint": str(renewal(config, sorted({each.path for each in expired}))),
             }
             for each in expired
         ]
@@ -143,20 +143,20 @@ def _authorities(path: str) -> list[Stored]:
     return []
 
 
-def renewal(config: ClusterConfig, paths: Sequence[str]) -> str:
-    """The hint that renews the certificates in these files."""
+def renewal(config: ClusterConfig, paths: Sequence[str]) -> Hint:
+    """The hint that renews the certificates in these files. It names the cluster."""
     replace = f"renew {' and '.join(paths)}"
     if config.tls.own:
         directory = os.path.dirname(paths[0])
-        delete = f"rm -r {quote(directory)} && " if os.path.lexists(directory) else ""
-        hint = f"conclave down && {delete}conclave up"
+        delete = f"rm -r {quote(directory)}" if os.path.lexists(directory) else None
+        hint = separated(" && ", command("down"), delete, command("up"))
     elif config.engine == "etcd":
-        hint = f"{replace}, then conclave down && conclave up"
+        hint = then(replace, separated(" && ", command("down"), command("up")))
     else:
-        return f"{replace}; the nodes reload the files"
+        return Hint(f"{replace}; the nodes reload the files")
     if config.ephemeral:
-        return f"{replace}; a restart would delete the data of this ephemeral cluster"
-    return for_cluster(config.name, hint)
+        return Hint(f"{replace}; a restart would delete the data of this ephemeral cluster")
+    return hint.on(config.name)
 
 
 def _load(path: str) -> list[Stored]:

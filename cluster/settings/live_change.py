@@ -12,9 +12,10 @@ from enum import Enum, auto
 from typing import Any, Final, NamedTuple
 
 from conclave.cluster.model.errors import Conflict
+from conclave.cluster.model.hints import Hint, again, command, either, then
 from conclave.cluster.settings.config import ClusterConfig
 
-AFTER_DOWN: Final = "conclave down, then rerun this command"
+AFTER_DOWN: Final = then(command("down"), again())
 
 
 class Way(Enum):
@@ -28,7 +29,7 @@ class Refused(NamedTuple):
     """A change that a running cluster cannot make."""
 
     reason: str
-    hint: str = AFTER_DOWN
+    hint: Hint | str = AFTER_DOWN
 
 
 OTHER_CLUSTER: Final = "use another name (-c)"
@@ -37,14 +38,16 @@ OF_ADDRESSES: Final = Refused("the supervisor sets up the clients' addresses whe
 
 WAYS: Final[Mapping[str, Way | Refused]] = {
     "engine": Refused("the engines have different protocols and files", OTHER_CLUSTER),
-    "nodes": Refused("that is a membership change", "conclave add, or conclave remove NODE"),
+    "nodes": Refused(
+        "that is a membership change", either(command("add"), command("remove", "NODE"))
+    ),
     "name": OF_CREATION,
     "target": OF_CREATION,
     "directory": OF_CREATION,
     "ephemeral": OF_CREATION,
     "unsafe_no_fsync": OF_CREATION,
-    "first_leader": OF_CREATION._replace(hint="conclave transfer NODE"),
-    "seed_path": OF_CREATION._replace(hint="conclave snapshot restore FILE"),
+    "first_leader": OF_CREATION._replace(hint=command("transfer", "NODE")),
+    "seed_path": OF_CREATION._replace(hint=command("snapshot.restore", "FILE")),
     "seed_digest": OF_CREATION,
     "seed_at": OF_CREATION,
     "seed_revision": OF_CREATION,

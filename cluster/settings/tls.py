@@ -18,9 +18,11 @@ from dataclasses import asdict, dataclass, fields
 from datetime import UTC, datetime
 from enum import Enum, auto
 from pathlib import Path
+from shlex import quote
 from typing import TYPE_CHECKING
 
 from conclave.cluster.model.errors import StartFailed
+from conclave.cluster.model.hints import Hint, again, then
 from conclave.cluster.settings.limits import check_types, require, require_text
 
 if TYPE_CHECKING:
@@ -261,9 +263,11 @@ def _given_credentials(tls: ClusterTls, host: str) -> Credentials:
     return Credentials(server, client, check_handshake(server, client, host).not_after)
 
 
-def _hint(tls: ClusterTls, directory: Path, reason: str) -> str:
+def _hint(tls: ClusterTls, directory: Path, reason: str) -> Hint | str:
     if tls.own:
-        return f"rm -r {directory}, then run the command again to generate new certificates"
+        return Hint(
+            then(f"rm -r {quote(str(directory))}", again()), " to generate new certificates"
+        )
     if "expired" in reason:
         return "replace the expired file, or use --no-tls"
     if tls.trusted_ca_file and not tls.client_cert_file:

@@ -13,6 +13,7 @@ from conclave.cluster.host.places import SOCKET_PATH_MAX
 from conclave.cluster.model.document import NamedPort, StatusDocument, TlsDocument
 from conclave.cluster.model.errors import Conflict
 from conclave.cluster.model.external import known_endpoints
+from conclave.cluster.model.hints import command, either, separated, then
 
 TLS_VARIABLES = ("ETCDCTL_CACERT", "ETCDCTL_CERT", "ETCDCTL_KEY")
 """Must be unset for a cluster without TLS, or etcdctl would still use TLS."""
@@ -102,12 +103,14 @@ def elsewhere_variables(status: StatusDocument, host: str = "") -> dict[str, str
     if not reach:
         raise Conflict(
             f"cluster {status['cluster']!r} is reachable only from localhost",
-            hint="conclave down, then conclave up --listen containers, or --listen ADDRESS",
+            hint=either(
+                then(command("down"), command("up", listen="containers")), "--listen ADDRESS"
+            ),
         )
     if not reach["endpoints"]:
         raise Conflict(
             f"the bridge networks that cluster {status['cluster']!r} listens on no longer exist",
-            hint="start a container, then conclave down and conclave up",
+            hint=then("start a container", separated(" and ", command("down"), command("up"))),
         )
     endpoints = reach["endpoints"]
     if host:
