@@ -3,6 +3,9 @@
 `kv` keys, values and events; `rpc` the etcd services; `auth`, `lock`, `election`, `health` and
 `reflection` (under its two names) what their names say. The modules are generated (`make proto`)
 and registered in a descriptor pool of their own, see `pool`.
+
+    *_pb2   generated from the .proto file of the same name
+    pool    the descriptor pool of these messages
 """
 
 from __future__ import annotations

@@ -2,6 +2,18 @@
 
 `core` is the interface, `ready` the contract with its owner, `message` the messages and log
 entries.
+
+    core, ready, config           the interface: inputs, requested effects, and limits
+    raft, step, message           the state of a member, and the dispatch of messages
+    election, transfer            campaigns, votes and the transfer of leadership
+    leader, disk_stall            the leader's timers and checks
+    proposal, replication         new entries, and their way to the followers
+    progress, inflight            the leader's view of one follower
+    follower, early_commit        a follower's handling of appends
+    read_index, read_round        linearizable reads
+    membership, tracker, quorum   the configuration, and its majorities
+    log, unstable, storage        the log, in memory and on disk
+    invariant, errors             the checks of each `Ready`, and the errors of the log
 """
 
 from conclave.node.raft.config import RaftConfig

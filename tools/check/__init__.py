@@ -11,6 +11,16 @@ both cannot share a bug.
     revision, linearizability       two independent checks of all answers
     watch, lease, agreement         checks of events, leases, and equal states of members
     suite                           runs all checks
+    __main__                        checks a recorded history from the command line
+    clock                           computes how much earlier a lease may end because a drill made
+                                    clocks run fast
+    errors                          errors of invalid history files
+    lease_life                      computes how long each lease certainly lives
+    register                        models one key as a register, for the linearizability check
+    text                            describes operations and values in findings
+    verdict                         the result of a check, with the violations that it found
+    watch_span                      assembles the watches of a history from the records of their
+                                    streams
 """
 
 from __future__ import annotations

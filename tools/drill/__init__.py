@@ -8,6 +8,8 @@
     explain/   the requests of services around each finding
     report/    the report, and the folders that keep it
     view/      the report as text, Markdown, HTML, JUnit XML and GitHub annotations
+    target/    target files, which describe an external etcd and how a drill may break it
+    errors     errors that keep a drill from measuring
 
 `load` offers the same load and verdict to Python programs and tests. Drills share their files and
 steps (`tools.scenario`) and their output formats (`tools.report`) with searches.

@@ -15,6 +15,16 @@ A drill file can start the same services:
 
 `apiserver` comes first: it writes the kubeconfig of the others, and `kube/kubeconfig` below the
 cluster's directory for kubectl. `conclave kube env` names that file.
+
+    control_plane                               starts the parts of Kubernetes as services
+    client, informer, api                       requests to Kubernetes, watches
+    fake_nodes                                  nodes without a kubelet
+    fake_addresses, fake_behaviour, fake_logs   the addresses, annotations and logs of their pods
+    stand_in, images                            local programs in the place of containers
+    manifests                                   installs manifests
+    idle                                        finds out when the controllers have finished
+    probe                                       simulates users of kubectl during a drill
+    errors                                      the errors of the client
 """
 
 from pathlib import Path

@@ -7,4 +7,5 @@ a file of either kind. No row imports from a row above it:
     measure/   records of a run: the leaders, pauses and exits of services, and rollbacks
     plan/      the file as a value: parsing, variables, and validation
     secret/    hides secrets in texts
+    errors     errors of a drill file or a scenario, and of its steps
 """

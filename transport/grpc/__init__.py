@@ -1,4 +1,13 @@
-"""gRPC over HTTP/2 as a codec without I/O, for clients and servers."""
+"""gRPC over HTTP/2 as a codec without I/O, for clients and servers.
+
+client    the client side of gRPC over one HTTP/2 connection, without I/O
+event     the events of the gRPC codec
+head      converts between the headers of HTTP/2 and the fields of a gRPC call
+message   reads and writes the length-prefixed messages in the DATA of a stream
+ping      limits how often a client may send pings
+server    the server side of gRPC over one HTTP/2 connection, without I/O
+status    gRPC status codes, and the encoding of status texts in trailers
+"""
 
 from __future__ import annotations
 

@@ -9,6 +9,9 @@
     ciphers      the names of cipher suites
     connection   TLS for one connection of asyncio
     check        checks, with a handshake in memory, that two sets of files fit
+    inspect      reads certificates that others have issued
+    peer_files   the TLS settings between the members of `conclave-etcd`
+    stamp        detects that a certificate or a key was renewed, so that its user can load it again
 
 Only `files` is imported here, so that processes without TLS do not load `ssl`.
 """

@@ -8,6 +8,9 @@
 `connection` connects to one endpoint, `recorder` writes one record of `tools.check.history` for
 each attempt, and `operations` draws the requests. A request is never repeated, so that unknown
 outcomes stay unknown. The probe does not judge.
+
+    message   the messages between the drill's process and the probe
+    machine   measures how busy the machine is
 """
 
 from __future__ import annotations

@@ -1,1 +1,7 @@
-"""The report of a drill, and the folders that keep reports."""
+"""The report of a drill, and the folders that keep reports.
+
+archive    keeps each run in a folder named by time and drill, and finds them again
+coverage   tells what a run has measured, and so which of its limits can be checked
+document   the report of a drill
+replay     the types of a recorded run of a cluster, which the dashboard can replay
+"""

@@ -1,1 +1,15 @@
-"""Carries out drills on a cluster, and undoes their faults."""
+"""Carries out drills on a cluster, and undoes their faults.
+
+runner                               runs one drill; read it first
+batch, weakness                      run several drills; the ready-made drills for a service
+script                               drills in Python
+cluster, kubernetes, requirements    the cluster, the control plane and its programs
+services, service_health             the user's services, and whether they serve
+service_log, service_trace, leases   their logs, traces and leases
+recorded_run, injections             record the load, the events and the executed steps
+environment, footprint               the machine, and the resources that a cluster uses
+secret                               keeps secrets out of the recording
+watchdog, command_exit               end a drill early
+undo                                 runs the steps of `always`
+rejudge                              saves a recording, and checks it again
+"""

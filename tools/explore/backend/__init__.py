@@ -6,4 +6,5 @@ attempt     runs one step once
 processes   the CPU time, the ports and the files of the services
 workspace   their temporary directory and variables
 files       the places of the user's own files
+runners     prepares a search for the runners of tests, so that a suite needs no change
 """

@@ -16,4 +16,8 @@ ignore      the user's masks
 children    the objects that a controller writes, as the properties compare them
 expected    the snapshots of the clean runs, and the masks that they teach
 unclear/    results that neither pass nor fail
+equal_pods  recognises a run in which equal pods have only changed places
+health      reads whether the custom resources and pods of a snapshot are in their desired state
+importance  orders the differences of objects for a reader, and joins those of one list item
+moving      finds a value that is on another item of a status list in each clean run
 """

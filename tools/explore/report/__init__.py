@@ -10,6 +10,8 @@ resume     takes over the results of earlier searches, which `origin` reads
 unfinished keeps their findings in the report until the search has repeated them
 earlier_plan tells which runs and fields are new since those searches
 view/      shows the report as brief or whole text, HTML, JUnit XML and for GitHub
+hints      names the likely cause of a clean run's failure
+merge      merges the reports of several tests into one
 """
 
 # The pytest fixtures return these classes, so users' tests import them from here.

@@ -7,4 +7,9 @@
                └── cases/: the actions of a property, instead of a fault
 
 Nothing here does I/O, except through the run's `backend.cluster` and its clock.
+
+    activity   follows the objects and the services during one wait
+    control    lets a search act on a run that another thread performs
+    hidden     hides the secrets in a result
+    stuck      finds out how far the services get in the first clean run
 """

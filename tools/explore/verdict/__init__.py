@@ -10,4 +10,6 @@ findings   the failures that are known already
 idle       the clean runs that show that time alone is not the cause of a failure
 task       the state of one planned run
 schedule   decides which run comes next; `queue/` has its parts
+doubts     decides whether a property's failure is *unclear*
+reasons    why a run has its outcome
 """

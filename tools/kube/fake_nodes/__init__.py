@@ -10,4 +10,9 @@ starts the local programs that stand in for images.
 `heartbeat`, `kubelet`, `volumes`, `api_services` and `workloads` send the requests. `node`, `pod`,
 `pod_status`, `container`, `claim`, `references`, `mistakes` and `placement` are pure: they turn
 objects into the next request.
+
+    __main__, work        the process, and the work that it has left
+    reconciler, events    calls a function for each changed object; sends warnings
+    machines, addresses   the nodes that are broken; the IP addresses of pods
+    process               the stand-in for one start of a container
 """

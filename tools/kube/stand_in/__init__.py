@@ -9,4 +9,9 @@
 The supervisor starts `__main__` for a service, and the fake nodes start `of_image` for a pod.
 `pod` reads the pod, which stays on a fake node. `launch` prepares one start, and `report` says
 how it differs from a kubelet's. ADR 41 has the reasons.
+
+    workload, container        the workload and the container that a stand-in replaces
+    environment, differences   its variables, and the parts of its pod that are left out
+    program, probes            start the program, and probe it
+    network                    relays connections between the pod's loopback and this machine's
 """

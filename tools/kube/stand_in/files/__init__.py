@@ -7,5 +7,6 @@
     mounts    the rules for one mount
     root      performs the mounts
 
+`working_directory` lets a command for the project's directory run in a container's `workingDir`.
 A path that a manifest declares as a volume never leads to a directory of this machine.
 """
