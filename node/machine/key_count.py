@@ -162,7 +162,8 @@ class KeyCountCache:
         cut = starts[first : first + 1] != marks[:1]
         rest = starts[last : last + 1] != marks[-1:]
         starts[first:last] = marks if rest else marks[:-1]
-        counts[first:last] = [SEGMENT_KEYS] * (len(marks) - 1) + [UNKNOWN] * rest
+        full = [SEGMENT_KEYS] * (len(marks) - 1)
+        counts[first:last] = [*full, UNKNOWN] if rest else full
         if rest:
             self._merge(first + len(marks))
         if cut:  # the segment before the first mark was counted together with keys behind it

@@ -315,11 +315,11 @@ def writes_check(service: ServiceRun, result: ServiceResult) -> Iterator[CheckRe
         )
         return
     wrong = {"acknowledged writes were lost": writes.lost, "writes were duplicated": writes.doubled}
-    findings = [
-        f"{len(ids)} {what}: {' '.join(map(str, ids[:IDS_SHOWN]))}{' …' * (len(ids) > IDS_SHOWN)}"
-        for what, ids in wrong.items()
-        if ids
-    ]
+    findings = []
+    for what, ids in wrong.items():
+        if ids:
+            more = " …" if len(ids) > IDS_SHOWN else ""
+            findings.append(f"{len(ids)} {what}: {' '.join(map(str, ids[:IDS_SHOWN]))}{more}")
     if writes.lost and len(writes.lost) == writes.acked:
         findings[0] += " (all of them; check that 'list' prints one ID per line)"
     yield CheckResult(name=name, result="violated" if findings else "ok", findings=tuple(findings))

@@ -63,4 +63,4 @@ def _row(row: TraceRow, lanes: Sequence[str]) -> Markup:
     else:
         cells = [element("td", text, colspan=max(1, len(lanes)))]
     at = element("th", moment(row.at_ms), scope="row", class_="n")
-    return element("tr", at, *cells, class_=row.kind + " problem" * is_problem(row))
+    return element("tr", at, *cells, class_=f"{row.kind} problem" if is_problem(row) else row.kind)

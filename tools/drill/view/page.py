@@ -109,7 +109,7 @@ def table_html(block: Table) -> Markup:
     """Return a table, with a filter if it shows events."""
     events = block.name == "events"
     chosen, hidden = block.choose(EVENTS_MAX if events else ROWS_MAX)
-    titles = [f"{'#' * column.number}{column.title}" for column in block.columns]
+    titles = [f"#{each.title}" if each.number else each.title for each in block.columns]
     shown = table(block.name.capitalize(), titles, map(row_html, chosen))
     more = note(f"{number(hidden)} more are in {block.whole}." if hidden else "")
     if block.folded:

@@ -217,7 +217,11 @@ def lanes_lines(lanes: Lanes, paint: Paint) -> list[str]:
     """Return the rows that say most about a finding. Long rows are wrapped."""
     finding, several = gist(lanes.finding), len(lanes.replicas) > 1
     heads = [
-        (moment(row.at_ms), short(row.replica, LABEL_WIDTH) * several, short(row.member, CELL_MIN))
+        (
+            moment(row.at_ms),
+            short(row.replica, LABEL_WIDTH) if several else "",
+            short(row.member, CELL_MIN),
+        )
         for row in finding.rows
     ]
     sizes = [max((width(head[place]) for head in heads), default=0) for place in range(3)]

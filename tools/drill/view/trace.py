@@ -91,7 +91,9 @@ def title_of(finding: ServiceFinding) -> str:
         return f"{replicas} exited at {began}"
     ended = "the end" if finding.ended_ms is None else moment(finding.ended_ms)
     name = NAMES.get(finding.kind, finding.kind)
-    return f"{name}{f' ({replicas})' * bool(replicas)} from {began} to {ended}"
+    if replicas:
+        name += f" ({replicas})"
+    return f"{name} from {began} to {ended}"
 
 
 def moment(at_ms: float) -> str:
@@ -103,7 +105,8 @@ def row_text(row: TraceRow) -> str:
     """Return a row without its time, replica and member. A slow request has its duration."""
     if row.kind == "log":
         return f"log: {row.text}"
-    took = f"({'the first ' * (row.count > 1)}took {format_measured(row.took_ms)})"
+    verb = "the first took" if row.count > 1 else "took"
+    took = f"({verb} {format_measured(row.took_ms)})"
     slow = took if (row.took_ms or 0.0) > SLOW_MS else ""
     return " ".join(filter(None, (row.verb, row.key, row.text, slow)))
 

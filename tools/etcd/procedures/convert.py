@@ -23,6 +23,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from conclave.cluster.host.places import is_mount_point
+from conclave.cluster.model.hints import again, then
 from conclave.cluster.resources.aside import move, sync_tree
 from conclave.cluster.stores.formats.etcd import open_data
 from conclave.node.errors import ConfigError
@@ -74,11 +75,15 @@ def refusal_of(etcd: EtcdData, *, is_running: bool, forced: bool) -> Refused:
         others = (each for each in membership.members if each not in members)
         members |= {each: found for each in others if (found := _neighbour(etcd, each))}
         members |= dict.fromkeys(sorted(membership.needed_besides(members.keys())))
-    words = [COMMAND, *["--force-new-cluster"] * forced]
+    words = [COMMAND, "--force-new-cluster"] if forced else [COMMAND]
     for number, each in enumerate(members.values(), 1):
         words.append(_flags(each) if each else _placeholders(number, etcd))
-    stop = "stop all etcd members, then " if len(members) > 1 else "stop etcd, then " * is_running
-    return Refused(reason, f"{stop}copy the data for conclave: {' '.join(words)}")
+    hint = f"copy the data for conclave: {' '.join(words)}"
+    if len(members) > 1:
+        hint = f"stop all etcd members, then {hint}"
+    elif is_running:
+        hint = f"stop etcd, then {hint}"
+    return Refused(reason, hint)
 
 
 def _without_log(etcd: EtcdData) -> Refused:
@@ -99,7 +104,8 @@ def _neighbour(etcd: EtcdData, member_id: int) -> EtcdData | None:
     with suppress(OSError):
         for path in islice(etcd.directory.absolute().parent.iterdir(), NEIGHBOURS_MAX):
             with suppress(OSError):
-                found += [EtcdData(path)] * (EtcdData(path).ids() == wanted)
+                if EtcdData(path).ids() == wanted:
+                    found.append(EtcdData(path))
     return found[0] if len(found) == 1 and not etcd.wal_directory else None
 
 
@@ -272,7 +278,7 @@ def _check_member(etcd: EtcdData, *, is_free: bool) -> None:
             "use the path that etcd has as --data-dir; it contains member/snap",
         )
     if not is_free:
-        raise Refused(f"etcd is running on {etcd.directory}", "stop it, then run the command again")
+        raise Refused(f"etcd is running on {etcd.directory}", str(then("stop it", again())))
     if not etcd.log_files():
         raise _without_log(etcd)
 

@@ -162,7 +162,8 @@ def _conditions(
 ) -> Iterator[Document]:
     """Yield Initialized, ContainersReady and Ready."""
     if _is_initialized(containers):
-        yield condition(pod, now, "Initialized", True, "PodCompleted" * (phase == "Succeeded"))
+        reason = "PodCompleted" if phase == "Succeeded" else ""
+        yield condition(pod, now, "Initialized", True, reason)
     else:
         names = " ".join(each.name for each in containers if each.holds_up_start)
         message = f"containers with incomplete status: [{names}]"

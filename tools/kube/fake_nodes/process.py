@@ -147,7 +147,7 @@ class Process:
         log_path(files, self.pod_uid, name, restarts - 2).unlink(missing_ok=True)
         path = log_path(files, self.pod_uid, name, restarts)
         path.parent.mkdir(parents=True, exist_ok=True)
-        own = str(files.folder.parent), "at-once" * at_once, *self.pod_key.split("/")
+        own = str(files.folder.parent), "at-once" if at_once else "", *self.pod_key.split("/")
         words = *own, name, "=".join(images.variables), *self._command
         with open(path, "ab") as log:
             return await asyncio.create_subprocess_exec(

@@ -74,7 +74,8 @@ class Order:
             return f"a run with {len(self.tasks)} faults"
         planned = self.task.planned
         if len(self.tasks) > 1:
-            return f"{planned} and more" + ": a creation" * isinstance(self.kind, Creation)
+            text = f"{planned} and more"
+            return f"{text}: a creation" if isinstance(self.kind, Creation) else text
         text = f"confirming {planned}" if self.confirms else str(planned)
         return text if isinstance(self.kind, FaultRun | PropertyTest) else f"{text}: a clean run"
 
