@@ -28,7 +28,7 @@ UNKNOWN_ACCOUNT: Final = "unknown account"
 OTHER_MACHINE: Final = "another machine"
 OWNER_ONLY: Final = (
     "this conclave cluster admits only its owner and root; to admit all accounts of this machine, "
-    "the owner can run conclave down, then conclave up --share, or enable authentication"
+    "the owner can run `conclave down`, then `conclave up --share`, or enable authentication"
 )
 Machines = Literal["all", "with-users", "none"]
 

@@ -23,7 +23,7 @@ from urllib.parse import urlsplit
 from conclave.node.options.settings import LOOPBACK
 
 LOCALHOST = "localhost"
-HINT_OF_CLUSTER = "run conclave down, then conclave up --cors {0}"
+HINT_OF_CLUSTER = "run `conclave down`, then `conclave up --cors {0}`"
 HINT_OF_MEMBER = (
     "restart conclave-etcd with --cors {0}, with ETCD_CORS={0}, or, if it has a configuration "
     "file, with the key cors there"

@@ -9,11 +9,11 @@ from __future__ import annotations
 import os
 from collections.abc import Mapping
 from pathlib import Path
-from shlex import quote
 from typing import Any
 
 from msgspec.structs import asdict, replace
 
+from conclave.cluster.model.hints import command
 from conclave.tools.cli.deletion import confirm
 from conclave.tools.cli.drill_run import run_all
 from conclave.tools.cli.framework.session import Session
@@ -45,13 +45,13 @@ def replay(session: Session, folder: Path, yes: bool, options: Mapping[str, Any]
         raise BadDrill(ROLLS_BACK, hint="to replay it, add --allow-data-loss")
     trial, script = load_trial(report, folder), _failed_script(report)
     if own is None:
-        for command in (*programs_of(drill), *([str(script)] if script else [])):
-            session.note(f"the drill runs: {printable(command)}")
+        for program in (*programs_of(drill), *([str(script)] if script else [])):
+            session.note(f"the drill runs: {printable(program)}")
         question = f"replay the drill in {folder}, which is outside your data directory"
         confirm(session, question, yes, "nothing was run")
     if script:
         drill = replace(load_script(script), **asdict(drill))
-    elif not trial and (warning := _omitted_checks(report)):
+    elif not trial and (warning := _omitted_checks(report, session.cluster)):
         session.note(f"{session.err('warning:', 'yellow', 'bold')} {printable(warning)}")
     run_all(session, [drill], options, trial)
 
@@ -64,12 +64,12 @@ def _failed_script(report: Report) -> Path | None:
     return path if script_file(path) == report.script else None
 
 
-def _omitted_checks(report: Report) -> str:
-    """Return which checks a replay of the steps alone leaves out; "" = none."""
+def _omitted_checks(report: Report, cluster: str | None) -> str | None:
+    """Return which checks a replay of the steps alone leaves out; None = none."""
     if report.script:
-        command = f"conclave drill run {quote(report.script.path)} --seed {report.seed}"
-        return f"this replay has the faults of a Python drill, but not its assertions: {command}"
+        whole = command("drill.run", report.script.path, seed=report.seed, c=cluster)
+        return f"this replay has the faults of a Python drill, but not its assertions: {whole}"
     if fault := fault_of(report.name, report.title):
-        command = f"conclave drill service NAME --faults {fault}"
-        return f"this run has no recorded weakness check, so its replay has none: {command}"
-    return ""
+        whole = command("drill.service", "NAME", faults=fault, c=cluster)
+        return f"this run has no recorded weakness check, so its replay has none: {whole}"
+    return None

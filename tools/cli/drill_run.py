@@ -13,6 +13,7 @@ import click
 
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.model.errors import NotRunning
+from conclave.cluster.model.hints import command, separated
 from conclave.tools.cli.framework.chosen_cluster import connect
 from conclave.tools.cli.framework.errors import failure_from
 from conclave.tools.cli.framework.exit import Exit, Failure
@@ -249,7 +250,7 @@ def running_cluster(session: Session) -> ClusterClient | None:
     except NotRunning as error:
         if session.cluster:
             failure = failure_from(error, session)
-            failure.hint = "; or ".join(filter(None, [failure.hint, OWN_HINT]))
+            failure.advice = separated("; or ", failure.advice, OWN_HINT)
             raise failure from error
         return None
     return connect(session, writes=True)
@@ -290,10 +291,8 @@ def summary(session: Session, folder: Path, report: Report) -> list[str]:
 
     path = str(folder / "report.html")
     where = tilde(path) if quote(path) == path else quote(path)
-    return [
-        *report_lines(report, session.out),
-        f"report: {where}    conclave drill replay {quote(handle(folder))}",
-    ]
+    replay = command("drill.replay", handle(folder), c=session.cluster)
+    return [*report_lines(report, session.out), f"report: {where}    {replay}"]
 
 
 def check_passed(ended: Sequence[tuple[Path, Report]]) -> None:
@@ -315,7 +314,7 @@ def check_passed(ended: Sequence[tuple[Path, Report]]) -> None:
         raise Failure(
             f"{many}{worst.reasons[0] if worst.reasons else worst.outcome}",
             code=Exit(worst.exit_code),
-            hint=f"conclave drill report {quote(handle(folder))}",
+            hint=command("drill.report", handle(folder)),
         )
 
 

@@ -16,6 +16,7 @@ import msgspec
 from msgspec.structs import replace
 
 from conclave.cluster.model.errors import ClusterError
+from conclave.cluster.model.hints import Hint, again
 from conclave.tools.cli.explore_files import (
     origin_of,
     require_report_files,
@@ -34,7 +35,6 @@ from conclave.tools.explore.plan.choice import Choice, read_choice, with_propert
 from conclave.tools.explore.plan.scenario import with_entries, with_texts
 from conclave.tools.explore.report.document import Finding, SearchReport
 from conclave.tools.explore.report.outcome import (
-    LIST,
     MinCoverage,
     with_current_results,
     with_min_coverage,
@@ -56,6 +56,7 @@ from conclave.tools.explore.report.view.text import (
 )
 from conclave.tools.explore.search import Search
 from conclave.tools.explore.suite import Suite
+from conclave.tools.scenario.run.cluster import after_deletion
 from conclave.tools.scenario.run.secret import naming_variables, secrets_of
 from conclave.tools.terminal.progress_bar import ProgressBar
 from conclave.tools.terminal.signals import Terminated
@@ -164,12 +165,15 @@ def explore(
             options = {**options, "properties": [",".join(selection.words) or NONE]}
         require_report_files(file, options)
         terminal = Terminal(session, bar, options["report"])
+        list_command = command_line(file, program, options, "--list")
 
         def search_of(test: str, origin: Origin) -> Search:
             own = {**options, "test": [test] if test else []}
             command_for = partial(command_line, file, program, own, "--only")
             backend = backend_for(scenarios[test], workspace)
-            return Search(backend, choice, command_for, terminal, origin=origin)
+            return Search(
+                backend, choice, command_for, terminal, origin=origin, list_command=list_command
+            )
 
         with naming_variables(scenario.drill):
             has_json = session.json or options["report"] or options["resume"]
@@ -180,19 +184,20 @@ def explore(
             if len(scenarios) == 1:
                 search = search_of(first, origin)
             else:
-                search = terminal.suite = Suite(list(scenarios), search_of, origin, terminal)
+                search = Suite(list(scenarios), search_of, origin, terminal, list_command)
+                terminal.suite = search
         try:
             with naming_variables(scenario.drill), bar:
                 report = search.run(for_s=for_s, only_list=options["only_list"])
         except BaseException as error:
+            if isinstance(error, ClusterError):
+                error.advice = after_deletion(error.advice)
             report = ended_by(error, terminal.completed(search.report))
             publish(session, report, file, options, in_text=bool(report.runs))
             raise
-    report = with_min_coverage(report, least)
+    report = with_min_coverage(report, least, list_command)
     if options["period"] is None:
         report = with_current_results(report)
-    if report.hint == LIST:
-        report = replace(report, hint=command_line(file, program, options, "--list"))
     publish(session, report, file, options)
     if report.exit_code:
         raise failure_of(report, session, options)
@@ -325,9 +330,9 @@ def failure_of(report: SearchReport, session: Session, options: Mapping[str, Any
     if report.outcome == "inconclusive":
         return Failure("the search is inconclusive", code=code, cause=cause, hint=report.hint)
     traces = (
-        ""
+        Hint()
         if options["html"] or not is_verbose(session)
-        else "rerun with --html FILE to see the full traces"
+        else Hint(again(html="FILE"), " to see the full traces")
     )
     return Failure(
         f"{report.name} has {counted(len(report.findings), 'finding')}",

@@ -12,6 +12,7 @@ from typing import Any, Final
 import click
 import msgspec
 
+from conclave.cluster.model.hints import Hint, command
 from conclave.cluster.model.service_settings.command import shell_variables
 from conclave.cluster.model.service_settings.settings import PORT
 from conclave.tools.cli.framework.exit import Exit, Failure
@@ -105,7 +106,7 @@ def _of_file(
         drill = load_drill(path, variables, kubernetes=options["kube"], needs_steps=not test)
     except BadDrill as error:
         if (name := error.data.get("variable")) in OF_CLUSTER:
-            error.hint = f"write ${name} without braces: each run has its own cluster"
+            error.advice = Hint(f"write ${name} without braces: each run has its own cluster")
         raise
     with naming_variables(drill), naming_lines(path, variables):
         if drill.cluster and FROM_SNAPSHOT in drill.cluster.settings and not options["show_values"]:
@@ -134,12 +135,12 @@ def _limit(options: Mapping[str, Any]) -> dict[str, Any]:
 
 def _require_scenario_file(file: str) -> None:
     if file.lower().endswith(".py"):
-        script = shell_word(as_argument(file))
+        as_program = command("explore", "--", "python3", as_argument(file))
         raise Failure(
             f"{file} is not a scenario: explore does not run Python drills",
             code=Exit.USAGE,
             cause="a scenario in Python is a test that calls conclave_cluster.explore",
-            hint=f"if it is your program: conclave explore -- python3 {script}",
+            hint=Hint("if it is your program: ", as_program),
         )
     if not os.path.exists(file):
         is_built_in = file in NAMES
@@ -149,7 +150,7 @@ def _require_scenario_file(file: str) -> None:
             else f"file {file} not found",
             code=Exit.USAGE,
             cause="FILE is a drill file with your services, and without faults",
-            hint=f"conclave drill run {file}" if is_built_in else "conclave explore --help",
+            hint=command("drill.run", file) if is_built_in else command("explore", help=True),
         )
 
 

@@ -8,6 +8,7 @@ from pathlib import Path
 import click
 import msgspec
 
+from conclave.cluster.model.hints import Hint, command
 from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import STEPS, Session, pass_session
@@ -15,7 +16,7 @@ from conclave.tools.cli.options.file_options import file_option, image_option, u
 from conclave.tools.explore.model.result import CleanResult
 from conclave.tools.settings.click_types import PathType
 from conclave.tools.settings.stand_in import FileOptions
-from conclave.tools.terminal.shell_words import as_argument, shell_word
+from conclave.tools.terminal.shell_words import as_argument
 from conclave.tools.terminal.view.table import printable
 
 
@@ -73,7 +74,7 @@ def scenario_command(
     from conclave.tools.explore.scaffold.draft import Draft
     from conclave.tools.explore.scaffold.project import find_project
 
-    other = "name another file: conclave kube scenario FILE"
+    other = Hint("name another file: ", command("kube.scenario", "FILE"))
     if os.path.lexists(file):
         raise Failure(f"{file} already exists", code=Exit.USAGE, hint=other)
     if not os.access(file.parent, os.W_OK):
@@ -98,7 +99,7 @@ def scenario_command(
         *(f"note: {each}" for each in draft.notes),
         *step_texts(clean.progress),
     ]
-    search = f"conclave explore {shell_word(as_argument(str(file)))} --for 5m --min-coverage 10"
+    search = command("explore", as_argument(file), for_="5m", min_coverage=10)
     last = f"wrote {file}; next: {search}"
     stuck = stuck_lines(clean.stuck, session.out, whole=session.verbosity >= STEPS)
     document = {

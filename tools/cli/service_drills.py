@@ -8,7 +8,6 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from contextlib import nullcontext
 from pathlib import Path
-from shlex import quote
 from typing import Any
 
 import msgspec
@@ -16,6 +15,7 @@ import msgspec
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.client.permission import COMPACTION_HINT
 from conclave.cluster.host.stack_trace import log_excerpt
+from conclave.cluster.model.hints import command
 from conclave.tools.cli.drill_run import announcer, show_plans
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session
@@ -97,9 +97,8 @@ def drill_service(
             found[fault] = each
             gauge.move(len(found), len(faults))
     if untraced and any(each.found for each in found.values()):
-        session.note(
-            f"To see the requests behind a weakness: {how_to_trace(service, ServicePlan())}"
-        )
+        hint = how_to_trace(service, ServicePlan()).on(client.name)
+        session.note(f"To see the requests behind a weakness: {hint}")
     print_findings(session, service, {fault: found[fault] for fault in faults})
 
 
@@ -124,13 +123,13 @@ def print_findings(session: Session, service: str, found: Mapping[str, Finding])
         raise Failure(
             text + (f"; {untested} not tested" if untested else ""),
             code=Exit.BUDGET,
-            hint=f"conclave drill report {quote(found[weak[0]].report)}",
+            hint=command("drill.report", found[weak[0]].report),
         )
     if undecided := [fault for fault, each in found.items() if each.undecided]:
         raise Failure(
             f"inconclusive results for {', '.join(undecided)}",
             code=Exit.VOID,
-            hint=f"conclave drill report {quote(found[undecided[0]].report)}",
+            hint=command("drill.report", found[undecided[0]].report),
         )
     if untested == len(found):
         raise Failure(

@@ -10,7 +10,6 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from functools import partial
 from pathlib import Path
-from shlex import quote
 from typing import Any, NamedTuple
 
 import msgspec
@@ -18,6 +17,7 @@ import msgspec
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.client.permission import KEYS, OWN_KEYS, Permission
 from conclave.cluster.model.errors import ClusterError
+from conclave.cluster.model.hints import Hint, command
 from conclave.tools.cli.deletion import confirm
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session
@@ -102,7 +102,7 @@ def healthy_members(target: Target, path: Path, drills: Sequence[Drill]) -> list
         Failure: the cluster is not healthy, or has no room for the load.
     """
     members = survey(target)
-    refuse(path, list(troubles(members)), f"conclave target check {quote(str(path))}")
+    refuse(path, list(troubles(members)), command("target.check", str(path)))
     lacks = (lack_of_room(members, drill.workload) for drill in drills)
     refuse(path, [*filter(None, lacks)][:1], "lower workload.rate, or compact and defragment etcd")
     return members
@@ -118,7 +118,7 @@ def tried_abilities(
         BadDrill: a drill needs another action.
     """
     unreached = [trial for trial in trials if "check" in trial.failures]
-    refuse(path, list(failures_of(unreached)), f"conclave target check {quote(str(path))}")
+    refuse(path, list(failures_of(unreached)), command("target.check", str(path)))
     abilities = {trial.name: trial.actions for trial in trials}
     try:
         for drill in drills:
@@ -126,11 +126,11 @@ def tried_abilities(
     except BadDrill as error:
         why = "; ".join([*obstacles_of(trials), *failures_of(trials)])
         text = f"{error.message} that would work ({why})"
-        raise BadDrill(text, hint=error.hint, data=error.data) from error
+        raise BadDrill(text, hint=error.advice, data=error.data) from error
     return abilities
 
 
-def refuse(path: Path, reasons: Sequence[str], hint: str) -> None:
+def refuse(path: Path, reasons: Sequence[str], hint: Hint | str) -> None:
     """Raise a `Failure` if there is a reason against drills."""
     if reasons:
         raise Failure(

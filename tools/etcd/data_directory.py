@@ -24,6 +24,7 @@ from shlex import quote
 from typing import Any
 
 from conclave.cluster.host.places import parse_json, write_json
+from conclave.cluster.model.hints import command, either
 from conclave.node.flags.errors import Refused
 from conclave.node.peers.addresses import address_of
 from conclave.tools.etcd.identity import ClusterIdentity, InitialMember
@@ -164,7 +165,7 @@ class DataDirectory:
         if (self.directory / "cluster.json").exists():
             raise Refused(
                 f"data directory {self.directory} belongs to a `conclave up` cluster",
-                f"conclave up --data {quote(str(self.directory))}, or use another --data-dir",
+                str(either(command("up", data=str(self.directory)), "use another --data-dir")),
             )
 
 

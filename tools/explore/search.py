@@ -21,6 +21,7 @@ from msgspec.structs import replace
 
 from conclave.cluster.engine.binary import find_etcd
 from conclave.cluster.host.event import rfc3339
+from conclave.cluster.model.hints import Hint
 from conclave.tools.explore.backend.backend import Backend
 from conclave.tools.explore.jobs.capacity import Capacity
 from conclave.tools.explore.jobs.dispatch import Dispatcher
@@ -81,6 +82,7 @@ class Search:
 
     Args:
         command_for: returns what the user types to perform the runs of a name or a selector.
+        list_command: what the user types to list the runs.
         perform: performs one run.
         machine: measures the load; None = that of this host.
         origin: the results of earlier searches; None = there are none.
@@ -98,6 +100,7 @@ class Search:
         perform: Perform = perform_run,
         machine: Machine | None = None,
         origin: Origin | None = None,
+        list_command: Hint | str = LIST,
     ) -> None:
         self._scenario = scenario = backend.scenario
         choice = choice.for_scenario(scenario)
@@ -113,6 +116,7 @@ class Search:
         self._clean = CleanResult()
         self._failed: CleanResult | None = None
         self._command_for = command_for
+        self._list_command = list_command
         self._origin = origin or Origin()
         self._notes = Notes(backend, choice)
         self.has_nothing_to_test = False
@@ -191,11 +195,12 @@ class Search:
             self._end("listed" if only_list else outcome_of(tally, verdicts, self._notes))
         except Inconclusive as error:
             self.has_nothing_to_test = isinstance(error, NothingToTest)
-            # The names of points have no values of variables, and must stay exact.
-            detail = tuple(error.detail)
-            if error.hint != LIST:
-                detail = tuple(map(self._secrets.hide, detail))
-            self._end("inconclusive", reason=error.reason, hint=error.hint, detail=detail)
+            if error.advice == LIST:
+                # The names of points have no values of variables, and must stay exact.
+                hint, detail = str(self._list_command), tuple(error.detail)
+            else:
+                hint, detail = error.hint, tuple(map(self._secrets.hide, error.detail))
+            self._end("inconclusive", reason=error.reason, hint=hint, detail=detail)
         self._report_different_ends()
         return self.report
 
@@ -422,7 +427,9 @@ class Search:
         left_s = end_s - self._clock.now_s()
         if left_s + self._schedule.grace_s < 0 and self._schedule.tasks:
             reasons = [OVERRUN.format(each.planned) for each in self._schedule.outlasting()]
-            for text in set(reasons or [LATE_BEGIN] * (self._ready_s > end_s)) - self._overruns:
+            if not reasons and self._ready_s > end_s:
+                reasons = [LATE_BEGIN]
+            for text in set(reasons) - self._overruns:
                 self._overruns.add(text)
                 self._notes.add(text)
                 self._listener.overruns(text)

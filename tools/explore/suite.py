@@ -10,11 +10,13 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from math import inf
 
+from conclave.cluster.model.hints import Hint
 from conclave.tools.explore.model.clock import Clock
 from conclave.tools.explore.model.records import grouped
 from conclave.tools.explore.model.waits import TEST_SEARCH_MIN_S
 from conclave.tools.explore.report.document import SearchReport
 from conclave.tools.explore.report.merge import Part, merged
+from conclave.tools.explore.report.outcome import LIST
 from conclave.tools.explore.report.resume import Origin
 from conclave.tools.explore.report.tally import Listener
 from conclave.tools.explore.search import Search
@@ -25,6 +27,7 @@ class Suite:
 
     Args:
         search_of: returns the search of a test, with that test's earlier results.
+        list_command: as for `Search`.
 
     Raises:
         BadRequest: as `Search`.
@@ -36,7 +39,9 @@ class Suite:
         search_of: Callable[[str, Origin], Search],
         origin: Origin,
         listener: Listener,
+        list_command: Hint | str = LIST,
     ) -> None:
+        self._list_command = list_command
         self._search_of = search_of
         self._origin = origin
         self._listener = listener
@@ -54,7 +59,7 @@ class Suite:
     def whole(self, current: SearchReport) -> SearchReport:
         """Return the report so far, given that of the current search."""
         left = {test: self._earlier[test] for test in self._tests[len(self._ended) + 1 :]}
-        return merged([*self._ended, self._part(current)], left)
+        return merged([*self._ended, self._part(current)], left, self._list_command)
 
     def run(self, *, for_s: float = inf, only_list: bool = False) -> SearchReport:
         """Perform the searches. The tests that are left share the time that is left."""

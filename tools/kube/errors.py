@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from conclave.cluster.model.errors import ClusterError
+from conclave.cluster.model.hints import command
 
 NOT_READY: Final = "no program behind this Service is ready"
 """A part of the API server's error if it calls a stand-in that is down."""
@@ -21,9 +22,8 @@ class NoControlPlane(KubeError):
     exit_code = 3
 
     def __init__(self, cluster: str) -> None:
-        option = "" if cluster == "default" else f" -c {cluster}"
         super().__init__(
-            f"cluster {cluster!r} has no control plane", hint=f"conclave kube up{option}"
+            f"cluster {cluster!r} has no control plane", hint=command("kube.up").on(cluster)
         )
 
 

@@ -17,6 +17,19 @@ class BadDrill(ClusterError):
     code: ClassVar[str] = "bad-drill"
     exit_code: ClassVar[int] = 2
 
+    def __init__(self, message: str, *, subject: str | None = None, **more: Any) -> None:
+        """The message begins with `subject`, which names the wrong value if it has no path."""
+        super().__init__(f"{subject}: {message}" if subject else message, **more)
+        self.problem = message
+        """The message without the file, the line and the subject."""
+
+
+def add_position(error: ClusterError, file: str, line: int) -> None:
+    """Let an error begin with `file:line: `."""
+    error.message = f"{file}:{line}: {error.message}"
+    error.args = (error.message,)
+    error.data |= {"file": file, "line": line}
+
 
 class StepFailed(ClusterError):
     """A step failed or had no effect. The drill is aborted."""

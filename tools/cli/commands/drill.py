@@ -8,12 +8,12 @@ from __future__ import annotations
 
 from contextlib import nullcontext
 from pathlib import Path
-from shlex import quote
 from typing import TYPE_CHECKING, Any
 
 import click
 from click.core import ParameterSource
 
+from conclave.cluster.model.hints import Hint, command
 from conclave.tools.cli.drill_run import (
     complete_drill,
     complete_report,
@@ -132,7 +132,7 @@ def new_command(session: Session, path: Path, origin: str) -> None:
         raise Failure(
             f"cannot create {path}: new drills are YAML, but this extension means another format",
             code=Exit.USAGE,
-            hint=f"conclave drill new {quote(str(path.with_suffix('.yaml')))}",
+            hint=command("drill.new", str(path.with_suffix(".yaml"))),
         )
     lines = write_drill(find_drill(session, origin)).splitlines(keepends=True)
     # Without `name`, a drill is named after its file.
@@ -147,7 +147,7 @@ def new_command(session: Session, path: Path, origin: str) -> None:
     except OSError as error:
         raise Failure(f"cannot write {path}", cause=str(error)) from error
     document = {"schema": "conclave/drill-new.v1", "file": str(path)}
-    session.done(document, [f"{path} written; next: conclave drill run {quote(str(path))}"])
+    session.done(document, [f"{path} written; next: {command('drill.run', str(path))}"])
 
 
 @drill_command.command("validate", short_help="Validate a drill without running it.")
@@ -332,7 +332,7 @@ def run_command(session: Session, /, name: str, repeat: int, found: bool, **opti
                 f"--{option} cannot be used with {what}",
                 code=Exit.USAGE,
                 cause="a control plane would write to the keys of an external etcd",
-                hint=f"conclave drill run {quote(name)}{' --kube' * options['kube']}",
+                hint=command("drill.run", name, kube=options["kube"]),
             )
     if options["endpoints"] and not options["dry_run"]:
         run_outside(session, drill, options)
@@ -565,7 +565,7 @@ def typed_cluster() -> str | None:
 def reports_lines(runs: Sequence[Summary], paint: Paint) -> list[str]:
     """The table of `drill reports`."""
     if not runs:
-        return ["no reports; try: conclave drill run leader-kill"]
+        return [f"no reports; try: {command('drill.run', 'leader-kill')}"]
     titles = ("RUN", "CLUSTER", "OUTCOME", "DURATION", "SIZE")
     rows = [
         [
@@ -630,8 +630,8 @@ def compare_command(session: Session, a: str, b: str, fail: bool) -> None:
         if all(report.exit_code == Exit.VOID for report in reports)
     ]
     if void:
-        cause, hint = "\n".join(void), "run the drill again"
+        cause, hint = "\n".join(void), Hint("run the drill again")
     else:
         cause = "a metric needs at least five samples on each side"
-        hint = "add more faults to the drill, or use conclave drill run --repeat 5"
+        hint = Hint("add more faults to the drill, or use ", command("drill.run", repeat=5))
     raise Failure("the comparison is inconclusive", code=Exit.VOID, cause=cause, hint=hint)

@@ -16,11 +16,11 @@ import click
 from click.core import ParameterSource
 from click.shell_completion import CompletionItem
 
+from conclave.cluster.model.hints import Hint, command
 from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session
 from conclave.tools.settings.click_types import PathType, duration
-from conclave.tools.terminal.shell_words import shell_line
 
 SEPARATOR = "conclave.explore.program"
 """The key in `ctx.meta` of the words after `--`."""
@@ -54,7 +54,7 @@ class ExploreCommand(Command):
                 raise Failure(
                     f"{words[0]} is a program, so it must follow --",
                     code=Exit.USAGE,
-                    hint=f"conclave explore [OPTIONS] -- {shell_line(words)}",
+                    hint=Hint(command("explore", "--", *words), "  # options go before --"),
                 )
             for word in words:
                 if (option := word.partition("=")[0]) in OF_OTHER_CLUSTERS:

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 import click
 
 from conclave.cluster.client.client import ClusterClient
+from conclave.cluster.model.hints import command
 from conclave.tools.cli.framework.chosen_cluster import chosen_name, connect
 from conclave.tools.cli.framework.command import CONTEXT_SETTINGS, Command, CommandGroup
 from conclave.tools.cli.framework.session import Session, pass_session
@@ -274,9 +275,10 @@ def announce(
     }
     word = "Ready" if any(each.ms for each in services) else "Already up"
     head = session.out(word, "green", "bold")
+    through_conclave = command("kube.kubectl").on(status["cluster"])
     lines = [
         f"{head}: Kubernetes {version or 'API'} at {server}",
         f"  {export_line(VARIABLE, kubeconfig, 'sh')}",
-        f"  {'' if shutil.which('kubectl') else 'conclave kube '}kubectl get pods -A",
+        f"  {'kubectl' if shutil.which('kubectl') else through_conclave} get pods -A",
     ]
     session.done(document, lines)

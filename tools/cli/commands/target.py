@@ -6,6 +6,7 @@ from pathlib import Path
 
 import click
 
+from conclave.cluster.model.hints import Hint, command
 from conclave.tools.cli.framework.command import CommandGroup
 from conclave.tools.cli.framework.exit import Failure
 from conclave.tools.cli.framework.session import Session, pass_session
@@ -82,5 +83,5 @@ def check_command(session: Session, path: Path) -> None:
     if found or failures:
         raise Failure(
             f"{printable(path.name)} is not ready for drills: {[*found, *failures][0]}",
-            hint=f"fix the problem, then run conclave target check {path}",
+            hint=Hint("fix the problem, then run ", command("target.check", str(path))),
         )

@@ -1,10 +1,15 @@
-"""The drills that come with conclave, as YAML files in this folder."""
+"""The drills that come with conclave, as YAML files in this folder.
+
+own        the drill files in a folder of the user, for `conclave drill ls` and the dashboard
+weakness   the ready-made drills for services
+"""
 
 from __future__ import annotations
 
 from pathlib import Path
 from typing import Final
 
+from conclave.cluster.model.hints import command
 from conclave.spelling import meant
 from conclave.tools.scenario.errors import BadDrill
 from conclave.tools.scenario.plan.drill import Drill
@@ -22,6 +27,6 @@ def built_in(name: str) -> Drill:
     """
     if name not in NAMES:
         near = meant(name, NAMES)
-        hint = f"did you mean {near}?" if near else "conclave drill ls"
+        hint = f"did you mean {near}?" if near else command("drill.ls")
         raise BadDrill(f"drill {name!r} not found", hint=hint)
     return load_drill(FOLDER / f"{name}.yaml")

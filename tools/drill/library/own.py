@@ -10,6 +10,7 @@ from typing import Final
 import msgspec
 
 from conclave.cluster.host.ownership import read_found
+from conclave.cluster.model.hints import command
 from conclave.tools.scenario.errors import BadDrill
 from conclave.tools.scenario.plan.drill import Drill
 from conclave.tools.scenario.plan.file import load_drill
@@ -65,7 +66,7 @@ def own_drills(folder: Path, *, any_owner: bool = True) -> list[OwnDrill]:
         files = sorted(path for path in entries if path.suffix.lower() in SUFFIXES)
     except OSError as error:
         raise BadDrill(
-            f"cannot read {folder}: {error.strerror}", hint="conclave drill ls"
+            f"cannot read {folder}: {error.strerror}", hint=command("drill.ls")
         ) from error
     return list(map(partial(_own_drill, any_owner=any_owner), files))
 

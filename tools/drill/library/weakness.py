@@ -9,8 +9,8 @@ back in time. A service with the weakness comes back when the fault ends, or not
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from shlex import quote
 from typing import Final, NamedTuple
 
 from conclave.cluster.model.quorum import quorum_of
@@ -304,9 +304,12 @@ def _answer(subject: Subject) -> Iterator[Step]:
 def _restore(subject: Subject) -> Iterator[Step]:
     """Restore an older snapshot. A watch that misses the restore waits until the revision has
     caught up again, which takes about as long as the time since the snapshot."""
-    file = quote(subject.snapshot)
-    yield from (Exec(command=f"conclave snapshot save {file}"), subject.fault, subject.fault)
-    yield Exec(command=f"conclave snapshot restore {file} --keep-revisions --yes && rm {file}")
+    # These are programs, not hints: the environment of a step names the drill's cluster.
+    file = subject.snapshot
+    save = shlex.join(["conclave", "snapshot", "save", file])
+    restore = shlex.join(["conclave", "snapshot", "restore", file, "--keep-revisions", "--yes"])
+    yield from (Exec(command=save), subject.fault, subject.fault)
+    yield Exec(command=f"{restore} && rm {shlex.quote(file)}")
     yield from (CONVERGED, subject.fault)
 
 

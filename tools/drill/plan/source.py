@@ -20,10 +20,9 @@ from typing import Any, Final
 import msgspec
 import yaml
 
-from conclave.tools.scenario.errors import BadDrill
+from conclave.tools.scenario.errors import BadDrill, add_position
 from conclave.tools.scenario.plan.drill import Drill
 from conclave.tools.scenario.plan.file import VALIDATE, edit_hint, read_drill
-from conclave.tools.scenario.plan.position import add_position
 from conclave.tools.scenario.plan.step import STEP_TYPES
 from conclave.transport.text_file import BadText, decode_text
 
@@ -45,8 +44,7 @@ def drill_of(function: str, documentation: str, keys: Mapping[str, Any]) -> Dril
     try:
         found = read_drill(yaml.safe_dump(document), "@drill", {})
     except BadDrill as error:  # its line is not one of the user's file
-        text = error.message.removeprefix(f"@drill:{error.data.get('line')}: ")
-        raise BadDrill(f"@drill of {function}: {text}", hint=error.hint) from error
+        raise BadDrill(f"@drill of {function}: {error.problem}", hint=error.advice) from error
     return msgspec.structs.replace(found, steps=())
 
 

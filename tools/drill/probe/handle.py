@@ -11,6 +11,7 @@ from typing import Final, Self, TypeVar
 
 import msgspec
 
+from conclave.cluster.model.hints import command
 from conclave.start import python_command
 from conclave.tools.drill.errors import NoLoad
 from conclave.tools.drill.probe.message import (
@@ -144,7 +145,7 @@ class Probe:
                 f"the workload process is not responding: {self._last_log_line() or error}"
             ) from error
         if isinstance(reply, Trouble):
-            raise NoLoad(f"failed to start the workload: {reply.reason}", hint="conclave status")
+            raise NoLoad(f"failed to start the workload: {reply.reason}", hint=command("status"))
         if not isinstance(reply, kind):
             raise NoLoad(
                 f"the workload process sent {type(reply).__name__} instead of {kind.__name__}"

@@ -23,13 +23,14 @@ from conclave.cluster.host.event import rfc3339
 from conclave.cluster.host.ownership import Untrusted, make_folder, read_found
 from conclave.cluster.host.places import data_root
 from conclave.cluster.host.reports import DRILLS, REPORT, REPORT_BYTES_MAX, RUN
+from conclave.cluster.model.hints import command, either
 from conclave.tools.drill.report.document import Report, decode_report
 from conclave.tools.scenario.errors import BadDrill
 from conclave.tools.terminal.view.event_view import parse_time
 
 UNFINISHED_S: Final = 3_600.0
 """A run without a report counts as unfinished after this time without a write to its folder."""
-ELSEWHERE: Final = "conclave drill run --report-dir DIR, or make that directory writable"
+ELSEWHERE: Final = either(command("drill.run", report_dir="DIR"), "make that directory writable")
 
 
 class Summary(msgspec.Struct, frozen=True, kw_only=True):
@@ -203,7 +204,7 @@ def find(text: str) -> Path:
         folder for folder in known if text in folder.name
     ]
     if not matches:
-        raise BadDrill(f"no report found for {text or 'any drill'}", hint="conclave drill run")
+        raise BadDrill(f"no report found for {text or 'any drill'}", hint=command("drill.run"))
     return matches[-1]
 
 

@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
-import re
+from functools import lru_cache
 from typing import Final
 
 from conclave.tools.drill.report.document import BudgetLine, Report
+from conclave.tools.scenario.errors import BadDrill
+from conclave.tools.scenario.plan.yaml_value import open_tree
 
 NO_WRITERS: Final = "the workload had no writers"
 OF_FAULTS: Final = frozenset({"unavailable_p50", "recover_max", "elections_max", "write_p99_max"})
 """The limits on what is measured for each fault."""
-WORKLOAD: Final = re.compile(r"^workload:.*(?:\n .*)*", re.MULTILINE)
-ZERO: Final = re.compile(r"\b(\w+): '?0(?:\.0)?(?:/s)?'?(?![^\s,}])")
+ZEROS: Final = ("0", "0.0", "0/s", "0.0/s")
+"""A count or a rate of zero in a drill file."""
 
 
 def why_unchecked(report: Report, line: BudgetLine) -> str:
@@ -43,5 +45,15 @@ def has_acked(report: Report, kind: str) -> bool:
 
 def is_turned_off(report: Report, key: str) -> bool:
     """Return whether the executed drill sets a key of its `workload` to 0."""
-    workload = WORKLOAD.search(report.plan)
-    return workload is not None and key in ZERO.findall(workload[0])
+    return key in _zero_keys(report.plan)
+
+
+@lru_cache(maxsize=1)
+def _zero_keys(plan: str) -> frozenset[str]:
+    """Only `workload` is read, because the other keys may need variables of the run."""
+    try:
+        workload = open_tree(plan, "plan.yaml", {}).items().get("workload")
+        values = workload.items() if workload else {}
+    except BadDrill:  # the report has no plan, or was edited
+        return frozenset()
+    return frozenset(key for key, value in values.items() if value.node.value in ZEROS)

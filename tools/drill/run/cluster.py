@@ -85,3 +85,8 @@ def lock_cluster(client: ClusterClient) -> Iterator[Path]:
 def unique_cluster_name() -> str:
     """Return a cluster name that no other drill of this host uses."""
     return f"drill-{os.getpid()}"
+
+
+def is_temporary(cluster: str) -> bool:
+    """Return whether this process has started a cluster for its drills, and deletes it again."""
+    return cluster == unique_cluster_name()

@@ -69,8 +69,6 @@ def engine_of(status: StatusDocument) -> Literal["conclave", "etcd"]:
     return "etcd" if status["engine"] == "etcd" else "conclave"
 
 
-def leader_loss_of(status: StatusDocument) -> Literal["fast", "etcd", ""]:
-    """Return how the members replace a dead leader; "" = the supervisor is older and does not
-    say."""
-    found = status["settings"].get("leader-loss")
-    return "fast" if found == "fast" else "etcd" if found == "etcd" else ""
+def leader_loss_of(status: StatusDocument) -> Literal["fast", "etcd"]:
+    """Return how the members replace a dead leader."""
+    return "fast" if status["settings"]["leader-loss"] == "fast" else "etcd"

@@ -12,6 +12,7 @@ from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.client.etcd_access import CALL_S, connect
 from conclave.cluster.client.permission import KEYS
 from conclave.cluster.model.errors import ClusterError
+from conclave.cluster.model.hints import command
 from conclave.node.client.etcd_client import ClientError
 from conclave.node.proto import rpc
 from conclave.tools.drill.errors import NotSteady
@@ -44,7 +45,7 @@ def user_leases(
             ]
     except ClientError as error:
         raise NotSteady(
-            f"the cluster is not responding: {error}", hint="conclave status"
+            f"the cluster is not responding: {error}", hint=command("status")
         ) from error
     return [each for each in leases if not any(key.startswith(KEYS) for key in each.keys)]
 

@@ -20,6 +20,7 @@ import msgspec
 from conclave.cluster.host.ownership import read_found
 from conclave.cluster.host.reports import REPORT_BYTES_MAX
 from conclave.cluster.host.trace_file import TRACE, read_trace
+from conclave.cluster.model.hints import Hint, command
 from conclave.tools.check import load_history
 from conclave.tools.drill.explain.excerpt import explained
 from conclave.tools.drill.judge.judge import Run, judge_run
@@ -86,7 +87,9 @@ def load_trial(report: Report, folder: Path) -> Trial | None:
     except (OSError, msgspec.MsgspecError) as error:
         raise BadDrill(
             f"cannot read the checks of this run from {folder / RUN}: {error}",
-            hint=f"copy the whole directory, or: conclave drill service NAME --faults {fault}",
+            hint=Hint(
+                "copy the whole directory, or: ", command("drill.service", "NAME", faults=fault)
+            ),
         ) from error
     return trial if trial and trial.fault == fault else None
 

@@ -32,12 +32,14 @@ from conclave.cluster.model.capabilities import capabilities_of
 from conclave.cluster.model.document import Event, StatusDocument
 from conclave.cluster.model.errors import BadRequest, ClusterError, NoSuchNode, NotRunning, Unsafe
 from conclave.cluster.model.external import objection_of
+from conclave.cluster.model.hints import command
 from conclave.tools.drill.errors import NotSteady
 from conclave.tools.drill.judge.judge import INTERRUPTED, NO_FAULT
 from conclave.tools.drill.judge.measure import CALM_WRITES, STALL_MS, USUAL_FACTOR
 from conclave.tools.drill.plan.program import programs_of
 from conclave.tools.drill.probe import Live, Probe
 from conclave.tools.drill.report.document import Report, TargetState
+from conclave.tools.drill.run.cluster import is_temporary
 from conclave.tools.drill.run.command_exit import exited_ns
 from conclave.tools.drill.run.injections import timed_faults_left_ms
 from conclave.tools.drill.run.kubernetes import as_started, control_plane, discover_kinds, plane_of
@@ -94,8 +96,9 @@ SCRIPT_MS = 600_000.0
 """The longest duration of a drill in Python. Then, its faults end."""
 NO_STEP = (
     "the drill was not tested: --endpoints runs none of its steps; use --target for its faults, or "
-    "conclave check --endpoints for the load alone"
+    f"{command('check', endpoints=True)} for the load alone"
 )
+NOT_STEADY = "the cluster was not steady"
 NO_SERVICES: Mapping[str, ServicePlan] = MappingProxyType({})
 OnProgress = Callable[[float, str], None]
 """Receives progress: a time in the report, and a text."""
@@ -202,7 +205,7 @@ def _set_up(drill: Drill, client: ClusterClient, on_progress: OnProgress) -> Non
     try:
         performer.perform(drill.setup, Random(drill.seed))  # noqa: S311
     except (ExecFailed, StepFailed) as error:
-        hint = error.hint or "fix the drill's 'setup' steps"
+        hint = error.advice or "fix the drill's 'setup' steps"
         key = _failed_key(performer, drill.setup, "setup")
         raise StepFailed(f"setup: {error.message}", hint=hint, data={"key": key}) from error
 
@@ -377,26 +380,25 @@ def await_steady(
     """
     deadline_s = time.monotonic() + (steady.patience_ms + steady.for_ms) / 1e3
     since_s: float | None = None
-    last = ""
+    last = NOT_STEADY
     began_ms = client.ping()["uptime_ms"]
     while True:
         status = client.status()
         if objection_of(status):  # the caller reports it
             raise NotSteady("no step was executed")
         if ended := ended_service(services, status):
-            raise NotSteady(ended, hint="conclave service ls")
-        trouble = unsteady_reason(steady, status, probe.live()) or unsteady_service(
-            services, client, status, began_ms, steady.patience_ms
-        )
+            raise NotSteady(ended, hint=command("service.ls"))
+        trouble = None
+        if reason := unsteady_reason(steady, status, probe.live()):
+            trouble = f"{NOT_STEADY}: {reason}"
+        elif reason := unsteady_service(services, client, status, began_ms, steady.patience_ms):
+            trouble = f"a service was failing before the first fault: {reason}"
         now_s = time.monotonic()
         since_s, last = (None, trouble) if trouble else (since_s or now_s, last)
         if since_s is not None and now_s - since_s >= steady.for_ms / 1e3:
             return
         if now_s > deadline_s:
-            what = "the cluster was not steady"
-            if last.startswith("service "):
-                what = "a service was failing before the first fault"
-            raise NotSteady(f"{what}: {last}", hint="conclave status")
+            raise NotSteady(last, hint=command("status"))
         time.sleep(POLL_S)
 
 
@@ -404,8 +406,11 @@ def unsteady_reason(steady: Steady, status: StatusDocument, live: Live) -> str:
     """Return why the cluster is not steady; "" = it is. Pure."""
     for node in status["nodes"]:
         if node["state"] != "running":
-            remedy = "resume" if node["state"] == "paused" else "start"
-            return f"{node['name']} is {node['state']} (conclave {remedy} {node['name']})"
+            reason = f"{node['name']} is {node['state']}"
+            if is_temporary(status["cluster"]):
+                return reason
+            remedy = command("resume" if node["state"] == "paused" else "start", node["name"])
+            return f"{reason} ({remedy.on(status['cluster'])})"
         if node["faults"]:
             return f"{node['name']} has an active fault: {node['faults'][0]}"
     if status["state"] != "READY":
@@ -443,7 +448,7 @@ def _require_cluster(client: ClusterClient) -> None:
     try:
         client.ping()
     except NotRunning as error:
-        raise StepFailed("the cluster stopped during the drill", hint="conclave ls") from error
+        raise StepFailed("the cluster stopped during the drill", hint=command("ls")) from error
 
 
 def _not_recovered(client: ClusterClient) -> str:

@@ -46,10 +46,9 @@ from conclave.tools.drill.plan.source import (
 )
 from conclave.tools.drill.probe import Probe
 from conclave.tools.drill.report.document import ScriptFile
-from conclave.tools.scenario.errors import BadDrill
+from conclave.tools.scenario.errors import BadDrill, add_position
 from conclave.tools.scenario.plan.data_loss import CONSENT_HINT
 from conclave.tools.scenario.plan.drill import Drill
-from conclave.tools.scenario.plan.position import add_position
 from conclave.tools.scenario.plan.step import STEP_TYPES, Command, DataStep, Recover
 from conclave.tools.scenario.run.consent import NO_CONSENT, Consent
 from conclave.tools.scenario.run.perform import Performer
@@ -109,7 +108,7 @@ def load_script(path: Path) -> Script:
     except Exception as error:  # the user's program may raise anything
         if not (line := _last_line(error, str(path))):
             raise _unreadable(path, error) from error
-        hint = error.hint if isinstance(error, ClusterError) else ""
+        hint = error.advice if isinstance(error, ClusterError) else ""
         mistake = BadDrill(_describe(error, str(path), line), hint=hint)
         add_position(mistake, path.name, line)
         raise mistake from error

@@ -14,6 +14,7 @@ import msgspec
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.host.ownership import FILE_MODE
 from conclave.cluster.host.trace_file import TRACE, read_trace
+from conclave.cluster.model.hints import Hint, command, then
 from conclave.cluster.model.trace import Record
 from conclave.tools.drill.explain.timeline import attaches
 from conclave.tools.drill.report.document import ServiceTrace
@@ -78,7 +79,7 @@ class TraceCopy:
             records=records,
             file=TRACE if records else "",
             hides_values=not self._values.are_shown,
-            hint=how_to_trace(name, plan) if untraced else "",
+            hint=str(how_to_trace(name, plan).on(self._client.name)) if untraced else "",
         )
 
     def save(self, directory: Path, hide: Hide, ids: Container[int]) -> None:
@@ -120,15 +121,16 @@ def with_origins(records: Sequence[Record], since_ms: float) -> list[Record]:
     return sorted([*list(origins.values())[-EARLIER_MAX:], *recent], key=lambda each: each.time_ms)
 
 
-def how_to_trace(name: str, plan: ServicePlan) -> str:
+def how_to_trace(name: str, plan: ServicePlan) -> Hint:
     """Return the command or the key that gives a service a trace."""
     if plan.group:
-        return f"trace the services of the group {name}: 'trace: true', or --trace"
+        return Hint(f"trace the services of the group {name}: 'trace: true', or --trace")
     if plan.container:
-        return (
-            f"start its container with the variables of 'conclave env --for container --trace"
-            f" {name}', and set 'trace: true' for it in the drill"
+        return Hint(
+            "start its container with the variables of '",
+            command("env", for_="container", trace=name),
+            "', and set 'trace: true' for it in the drill",
         )
     if plan.added:
-        return f"set 'trace: true' for the service {name} in the drill"
-    return f"conclave service rm {name}, then conclave service add {name} --trace …"
+        return Hint(f"set 'trace: true' for the service {name} in the drill")
+    return Hint(then(command("service.rm", name), command("service.add", name, trace=True)), " …")

@@ -18,6 +18,7 @@ from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.model.capabilities import capabilities_of
 from conclave.cluster.model.document import ServiceDocument, StatusDocument, service_rows
 from conclave.cluster.model.errors import ClusterError, NoSuchNode, StartFailed, WaitTimeout
+from conclave.cluster.model.hints import Hint, command, then
 from conclave.cluster.model.service_settings.settings import ServiceSettings
 from conclave.cluster.settings.variables import (
     kube_variables,
@@ -102,10 +103,11 @@ def _require_traces(plans: Mapping[str, ServicePlan], status: StatusDocument) ->
         if plan.added or name not in rows:
             continue
         if plan.trace not in (None, rows[name].get("trace", False)):
-            has, option = ("without", " --trace") if plan.trace else ("with", "")
+            has = "without" if plan.trace else "with"
+            add = command("service.add", name, trace=plan.trace)
             raise BadDrill(
                 f"services.{name}.trace: the cluster already runs service {name} {has} tracing",
-                hint=f"conclave service rm {name}, then conclave service add {name}{option} …",
+                hint=Hint(then(command("service.rm", name), add), " …"),
             )
 
 
@@ -134,7 +136,7 @@ def _add(client: ClusterClient, settings: ServiceSettings) -> None:
     except (StartFailed, WaitTimeout) as error:
         # The log may be deleted with the cluster of the drill. The error has its last lines.
         cause = read_report(client.status(), *settings.replica_names).hint
-        error.hint = cause or "check its command and its 'ready' check"
+        error.advice = Hint(cause or "check its command and its 'ready' check")
         raise
 
 
@@ -165,7 +167,10 @@ def rows_of(plans: Mapping[str, ServicePlan], status: StatusDocument) -> dict[st
         if name not in rows:
             raise NoSuchNode(
                 f"service {name!r} not found in the cluster",
-                hint=f"add 'run' to the drill's service {name}, or start it: conclave service add",
+                hint=Hint(
+                    f"add 'run' to the drill's service {name}, or start it: ",
+                    command("service.add"),
+                ),
             )
     return {name: rows[name] for name in plans}
 

@@ -21,9 +21,9 @@ from conclave.cluster.model.errors import (
     BadRequest,
     ClusterError,
     NoSuchNode,
-    Outdated,
     WaitTimeout,
 )
+from conclave.cluster.model.hints import Hint, command, then
 from conclave.tools.drill.judge.symptom import Trial
 from conclave.tools.drill.judge.weakness import Finding, verdict
 from conclave.tools.drill.library.weakness import ANY_KEY, WEAKNESSES, Subject, cut_off
@@ -60,13 +60,14 @@ def subject_of(client: ClusterClient, service: str, allowed_ms: float) -> Subjec
     row = service_rows(status).get(service)
     if row is None:
         raise NoSuchNode(
-            f"service {service!r} not found in the cluster", hint="conclave service add"
+            f"service {service!r} not found in the cluster", hint=command("service.add")
         )
     keys = {*row.get("promises", []), *(["probe"] if row["available"] is not None else [])}
     if not keys:
+        add = command("service.add", service, probe="URL")
         raise BadRequest(
             f"service {service} has no probe to measure its availability",
-            hint=f"conclave service rm {service}, then conclave service add … --probe URL",
+            hint=Hint(then(command("service.rm", service), add), " …"),
         )
     keys |= {"replicas"} if len(row.get("replicas", [])) > 1 else set()
     lease_ms = 1e3 * max((lease.grantedTTL for lease in user_leases(client)), default=0)
@@ -130,9 +131,10 @@ def with_checks_of(
     fault, name = recorded.fault, recorded.subject.service
     subject = subject_of(client, name, recorded.subject.allowed_ms)
     if missing := sorted({*recorded.subject.keys} - {*subject.keys}):
+        anew = command("drill.service", name, faults=fault, c=client.name)
         raise BadRequest(
             f"service {name} no longer has {', '.join(missing)}, which the recorded run checked",
-            hint=f"add the service as it was, or: conclave drill service {name} --faults {fault}",
+            hint=Hint("add the service as it was, or: ", anew),
         )
     with tracing(client, subject, lambda _: None) if recorded.traces else nullcontext():
         blind = _depend_on_probes([fault], subject) and _probes_are_blind(client, subject)
@@ -151,8 +153,7 @@ def tracing(client: ClusterClient, subject: Subject, say: Callable[[str], None])
     is_part = any(each["name"] in part_names(status) for each in replica_rows(row, status))
     try:
         if not (has_certificates or is_part):
-            with suppress(Outdated):
-                changed = client.service_trace(subject.service)["changed"]
+            changed = client.service_trace(subject.service)["changed"]
         if changed:
             say(f"restarting {subject.service} to trace its requests; --no-trace avoids that")
             _restart(client, changed)
@@ -225,7 +226,9 @@ def _refusal(client: ClusterClient, steps: Iterable[Step]) -> str:
             try:
                 client.call("link", **{**step.params(0), "for_ms": 0})
             except BadRequest as error:
-                return error.message + "; add it with --trace" * ("--trace" in error.hint)
+                if any(each.has_option("trace") for each in error.advice.commands):
+                    return f"{error.message}; add it with --trace"
+                return error.message
             except NoSuchNode:  # no replica leads yet, for which the drill waits
                 pass
             break

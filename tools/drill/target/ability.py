@@ -15,6 +15,7 @@ from typing import Final
 
 from conclave.cluster.client.permission import COMPACTION_HINT, Permission
 from conclave.cluster.model.errors import ClusterError, Unsafe
+from conclave.cluster.model.hints import Hint, command
 from conclave.cluster.model.selector import Candidate, resolve_all
 from conclave.cluster.model.state import State
 from conclave.tools.drill.plan.program import programs_of
@@ -62,6 +63,8 @@ ACTION: Final[Mapping[type[Step], str]] = {
 }
 BY_REQUEST: Final[tuple[type[Step], ...]] = (Transfer, Defrag)
 """Faults that need no command, because they are requests of etcd's API."""
+WITHOUT_TARGET: Final = Hint(command("drill.run"), ", without --target")
+SUPPORTED: Final = Hint(command("target.check"), " shows what the target supports")
 AS_ETCD: Final = frozenset({"engine", "leader-loss", "client-links"})
 """Settings that only make a local cluster resemble a real etcd, so a target does not need them."""
 SIGNALS: Final = ("sigkill", "kill")
@@ -90,7 +93,7 @@ def refuse_impossible(
     if drill.kubernetes:
         raise BadDrill(
             "kubernetes: a control plane would write to the target's keys",
-            hint="conclave drill run, without --target",
+            hint=WITHOUT_TARGET,
         )
     plan = drill.cluster or ClusterPlan(nodes=len(members))
     needed = plan.settings.keys() - AS_ETCD
@@ -98,20 +101,20 @@ def refuse_impossible(
         settings = ", ".join(sorted(needed)) or f"{plan.nodes} nodes"
         raise BadDrill(
             f"the drill requires a dedicated cluster ({settings})",
-            hint=f"conclave drill run {drill.name}, without --target",
+            hint=Hint(command("drill.run", drill.name), ", without --target"),
         )
     for name, service in drill.services.items():
         if part_of(service):
             raise BadDrill(
                 f"services.{name}: a control plane would write to the target's keys",
-                hint="conclave drill run, without --target",
+                hint=WITHOUT_TARGET,
             )
     if isinstance(drill, Script) and (
         lacking := {*(drill.faults or ())} - _script_faults(drill, members).keys()
     ):
         raise BadDrill(
             f"faults: the target has no command for {', '.join(sorted(lacking))}",
-            hint="conclave target check shows what the target supports",
+            hint=SUPPORTED,
         )
     for path, step in _steps_of(drill):
         if isinstance(step, Compact) and not compaction:
@@ -123,7 +126,7 @@ def refuse_impossible(
         if why := _impossible(step, members, drill.services):
             raise BadDrill(
                 f"{path} {describe_step(step)}: {why}",
-                hint="conclave target check shows what the target supports",
+                hint=SUPPORTED,
                 data={"key": path},
             )
         if not quorum_loss and _takes_quorum(step, members):
@@ -247,8 +250,8 @@ def permission_for(
         BadDrill: the key of a service's `fresh` may not be written.
     """
     faults: dict[str, tuple[str, ...]] = {}
-    for command, _, hit in (fault for drill in drills for fault in _faults(drill, members)):
-        faults[command] = tuple(dict.fromkeys((*faults.get(command, ()), *hit)))
+    for method, _, hit in (fault for drill in drills for fault in _faults(drill, members)):
+        faults[method] = tuple(dict.fromkeys((*faults.get(method, ()), *hit)))
     may_compact = any(runs_programs(drill) or compacts(drill) for drill in drills)
     permission = Permission(
         faults=faults,
@@ -262,7 +265,7 @@ def permission_for(
             if service.fresh is not None:
                 permission.check_keys(service.fresh.key.encode())
         except Unsafe as error:
-            raise BadDrill(f"services.{name}.fresh: {error.message}", hint=error.hint) from error
+            raise BadDrill(f"services.{name}.fresh: {error.message}", hint=error.advice) from error
     return permission
 
 

@@ -21,6 +21,7 @@ from typing import Any, Final
 
 import msgspec
 
+from conclave.cluster.model.hints import Hint, command
 from conclave.cluster.model.names import NAME, NODES_MAX
 from conclave.cluster.model.selector import WORDS
 from conclave.node.client.connection import Address, ClientError
@@ -37,7 +38,7 @@ LOCAL: Final = "local"
 """The value of `via` for this machine."""
 RESERVED: Final = frozenset({"client", "supervisor", *WORDS})
 """Names with another meaning in steps."""
-HINT: Final = "conclave target check --help shows an example"
+HINT: Final = Hint(command("target.check", help=True), " shows an example")
 
 
 class Member(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -147,7 +148,7 @@ def load_target(path: Path, variables: Mapping[str, str] = os.environ) -> Target
         BadDrill: the file cannot be read, or is no target.
     """
     text = text_of(path, HINT, read_yaml_text)
-    with hinting(edit_hint("conclave target check", path) if text.strip() else HINT):
+    with hinting(edit_hint("target.check", path) if text.strip() else HINT):
         found = read_target(text, path.name, variables)
     return _with_absolute_paths(found, path.absolute().parent)
 

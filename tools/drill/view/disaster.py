@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from conclave.cluster.model.hints import command
 from conclave.tools.drill.report.coverage import measures_outages
 from conclave.tools.drill.report.document import Disaster, Report
 from conclave.tools.drill.view.block import Block, Column, Depth, Lines, Note, Row, Table
@@ -20,7 +21,8 @@ def disaster_blocks(report: Report) -> list[Block]:
     rows = [row for each in report.disasters for row in _rows(report, each)]
     places = [place for each in report.disasters for place in each.set_aside]
     broken = " ".join(node for each in report.disasters if not each.repair for node in each.disks)
-    hint = f"no step has repaired {broken}; if the cluster still runs: conclave recover --dry-run"
+    recover = command("recover", dry_run=True).on("NAME")  # a report does not name its cluster
+    hint = f"no step has repaired {broken}; if the cluster still runs: {recover}"
     return [
         Table("disasters", columns, rows),
         Note(hint if broken else ""),

@@ -15,7 +15,7 @@ from typing import Final
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.model.errors import ClusterError
 from conclave.tools.explore.model.clock import Clock
-from conclave.tools.explore.model.scenario import Function, text_of
+from conclave.tools.explore.model.scenario import Function
 from conclave.tools.explore.model.waits import FUNCTION_POLL_S
 from conclave.tools.scenario.errors import ExecFailed, ExecKilled, StepFailed
 from conclave.tools.scenario.plan.step import Restart, Shell, Start, Step, Stop, step_name
@@ -55,7 +55,11 @@ def attempt_step(
             try:
                 performer.perform([step], Random(0))  # noqa: S311
             except StepFailed as error:
-                raise ExecFailed(error.message.removeprefix(f"{text_of(step)}: ")) from error
+                # The report names the step already, but not one that is nested in it.
+                is_named = performer.failed_step and performer.failed_step.steps == (step,)
+                cause = error.__cause__
+                failure = cause if is_named and isinstance(cause, ClusterError) else error
+                raise ExecFailed(failure.message) from error
     return []
 
 

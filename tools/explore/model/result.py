@@ -10,6 +10,7 @@ from typing import Any, Literal, NamedTuple, TypeAlias, TypeVar
 
 import msgspec
 
+from conclave.cluster.model.hints import Hint
 from conclave.cluster.model.trace import Record
 from conclave.tools.explore.model.observation import Observation
 from conclave.tools.explore.model.panic import Panic
@@ -129,9 +130,14 @@ class Failed(Exception):
 class Inconclusive(Exception):
     """The search shows nothing about the program."""
 
-    def __init__(self, reason: str, hint: str, detail: Sequence[str] = ()) -> None:
+    def __init__(self, reason: str, hint: Hint | str, detail: Sequence[str] = ()) -> None:
         super().__init__(reason)
-        self.reason, self.hint, self.detail = reason, hint, detail
+        self.reason, self.advice, self.detail = reason, Hint(hint), detail
+
+    @property
+    def hint(self) -> str:
+        """The hint as text, for the report."""
+        return str(self.advice)
 
 
 class NothingToTest(Inconclusive):

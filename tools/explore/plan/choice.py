@@ -10,6 +10,7 @@ from hashlib import sha256
 from msgspec.structs import replace
 
 from conclave.cluster.model.errors import BadRequest
+from conclave.cluster.model.hints import Hint, command
 from conclave.cluster.model.point import Point
 from conclave.cluster.model.trace import Record
 from conclave.tools.explore.faults.fault import Site
@@ -128,7 +129,10 @@ class Choice:
         if properties and not scenario.compares_objects:
             raise BadRequest(
                 "properties need a controller that runs on Kubernetes, and steps for it",
-                hint="remove 'properties' and '--faults none'; see conclave kube scenario --help",
+                hint=Hint(
+                    "remove 'properties' and '--faults none'; see ",
+                    command("kube.scenario", help=True),
+                ),
             )
         return dataclasses.replace(
             self,

@@ -15,6 +15,7 @@ import re
 from typing import Final, NamedTuple, TypeAlias, cast
 
 from conclave.cluster.model.errors import BadRequest
+from conclave.cluster.model.hints import Hint, command
 from conclave.cluster.model.point import Point, pastable
 from conclave.cluster.model.trace import Record
 from conclave.tools.explore.faults.fault import Fault, Wording
@@ -98,7 +99,7 @@ def read_name(text: str) -> tuple[RunType | None, Point]:
     if found is None or (found["verb"] == STEP and (found["number"] or not NUMBER.fullmatch(key))):
         raise BadRequest(
             f"{text!r} is not a valid run name, such as 'crash at app put jobs/1 #2'",
-            hint="conclave explore --list prints the names",
+            hint=Hint(command("explore", list=True), " prints the names"),
         )
     before = found["place"] == "before"
     step = int(found["step"]) if found["step"] else None
@@ -106,7 +107,7 @@ def read_name(text: str) -> tuple[RunType | None, Point]:
     if step is not None and point.verb not in CHANGES:
         raise BadRequest(
             f"{text!r} is not a valid run name: only a write has 'in step'",
-            hint="conclave explore --list prints the names",
+            hint=Hint(command("explore", list=True), " prints the names"),
         )
     if found["after"]:
         point = _stale_point(text, point, int(found["after"]), int(found["as_of"]))
@@ -128,7 +129,7 @@ def _stale_point(text: str, point: Point, after: int, as_of: int) -> Point:
     if point != Point(point.service, "list", point.key) or as_of >= after:
         raise BadRequest(
             f"{text!r} is not a valid run name: only a list can be 'as of' an earlier step",
-            hint="conclave explore --list --faults stale prints the names",
+            hint=Hint(command("explore", list=True, faults="stale"), " prints the names"),
         )
     return Point(point.service, point.verb, point.key, step=after, as_of=as_of)
 

@@ -89,7 +89,7 @@ def from_drill(drill: Drill, settings: Mapping[str, str]) -> Scenario:
         try:
             read(getattr(drill, key) or ())
         except BadRequest as error:
-            raise BadDrill(error.message, hint=error.hint, data={"key": key}) from error
+            raise BadDrill(error.message, hint=error.advice, data={"key": key}) from error
     cluster = drill.cluster or ONE_NODE
     validate_drill(drill, [f"n{number + 1}" for number in range(cluster.nodes)])
     selectors = service_selectors(drill.services)
@@ -370,7 +370,7 @@ def _checked_entries(entries: Iterable[AcceptEntry]) -> Iterator[AcceptEntry]:
             yield _checked_entry(entry)
         except BadRequest as error:
             place = {"key": f"accept[{number}]"}
-            raise BadDrill(error.message, hint=error.hint, data=place) from error
+            raise BadDrill(error.message, hint=error.advice, data=place) from error
 
 
 def _checked_entry(entry: AcceptEntry) -> AcceptEntry:

@@ -8,6 +8,7 @@ from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
+from conclave.cluster.model.hints import Hint
 from conclave.tools.explore.faults.table import FaultName
 from conclave.tools.explore.model.records import grouped
 from conclave.tools.explore.plan.coverage import LeftOut
@@ -37,7 +38,9 @@ class Part(NamedTuple):
     """The values of `--only` that it lacks, although it has others."""
 
 
-def merged(parts: Sequence[Part], left: Mapping[str, Sequence[RunRow]]) -> SearchReport:
+def merged(
+    parts: Sequence[Part], left: Mapping[str, Sequence[RunRow]], list_command: Hint | str = LIST
+) -> SearchReport:
     """Return one report, with the outcome of the worst part.
 
     Args:
@@ -60,7 +63,7 @@ def merged(parts: Sequence[Part], left: Mapping[str, Sequence[RunRow]]) -> Searc
     left_ms = sum(each.pace_ms * each.count("left") for each in reports)
     notes = dict(_notes(parts))
     return replace(
-        _deciding_report(parts),
+        _deciding_report(parts, str(list_command)),
         tests=(*tests, *(SearchedTest(test, "left") for test in left)),
         began=reports[0].began,
         duration_ms=sum(each.duration_ms for each in reports),
@@ -83,12 +86,13 @@ def merged(parts: Sequence[Part], left: Mapping[str, Sequence[RunRow]]) -> Searc
     )
 
 
-def _deciding_report(parts: Sequence[Part]) -> SearchReport:
+def _deciding_report(parts: Sequence[Part], list_command: str) -> SearchReport:
     tested = [each for each in parts if not each.is_skipped] or parts
     test, report, *_ = min(tested, key=lambda it: WORST_FIRST.index(it.report.outcome))
     unmatched = frozenset.intersection(*(each.unmatched for each in tested))
     if unmatched and not report.exit_code:
-        return inconclusive(report, f"no test that was searched has '{min(unmatched)}'", LIST)
+        reason = f"no test that was searched has '{min(unmatched)}'"
+        return inconclusive(report, reason, list_command)
     return replace(report, reason=report.reason and f"{test}: {report.reason}")
 
 

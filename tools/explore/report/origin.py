@@ -21,6 +21,7 @@ import msgspec
 from msgspec.structs import replace
 
 from conclave.cluster.model.errors import BadRequest
+from conclave.cluster.model.hints import Hint, command
 from conclave.tools.explore.backend.files import command_texts, nearest_entries
 from conclave.tools.explore.model.scenario import ONE_NODE, Scenario
 from conclave.tools.explore.report.document import SCHEMA, Finding, RunRow, SearchReport
@@ -36,7 +37,7 @@ DIGITS: Final = 16
 BYTES_MAX: Final = 1 << 28
 ROUNDS: Final = 100_000
 """A variable may be a password, so its digest has to be slow."""
-WRITE_HINT: Final = "conclave explore … --report FILE writes a report"
+WRITE_HINT: Final = Hint(command("explore"), " … --report FILE writes a report")
 ANEW_HINT: Final = "start a new search without --resume"
 
 
@@ -185,5 +186,5 @@ def _difference(report: SearchReport, digest: str, engine: str) -> str | None:
     return None if report.engine == engine else f"it has the engine {report.engine}, not {engine}"
 
 
-def _refusal(path: Path, reason: str, hint: str) -> BadRequest:
+def _refusal(path: Path, reason: str, hint: Hint | str) -> BadRequest:
     return BadRequest(f"cannot resume from {path}: {reason}", hint=hint)

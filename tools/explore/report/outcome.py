@@ -10,6 +10,7 @@ from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
+from conclave.cluster.model.hints import Hint, command
 from conclave.tools.explore.model.properties import PROPERTIES
 from conclave.tools.explore.model.result import Inconclusive, NothingToTest
 from conclave.tools.explore.model.words import first_few
@@ -21,7 +22,8 @@ from conclave.tools.explore.report.view.reasons import reason_text
 from conclave.tools.explore.verdict.rule import RunVerdict
 from conclave.wording import counted
 
-LIST: Final = "conclave explore --list"
+LIST: Final = command("explore", list=True)
+"""The command line adds the user's scenario to it, and passes that on as `list_command`."""
 """A hint. The command line completes it with the scenario."""
 UNSTICK: Final = "give the controller what it lacks, in 'setup' or with 'images'"
 DECIDE: Final = (
@@ -120,11 +122,13 @@ class MinCoverage(NamedTuple):
 ANY: Final = MinCoverage(0)
 
 
-def with_min_coverage(report: SearchReport, least: MinCoverage = ANY) -> SearchReport:
+def with_min_coverage(
+    report: SearchReport, least: MinCoverage = ANY, list_command: Hint | str = LIST
+) -> SearchReport:
     """Return a report that has passed only if it has tried something, and so many fields and
     faults, or all. A field whose change Kubernetes rejects cannot be tried."""
     if report.outcome == "passed" and report.has_tried_nothing:
-        return inconclusive(report, NOTHING_TRIED, _how_to_try(report))
+        return inconclusive(report, NOTHING_TRIED, _how_to_try(report) or str(list_command))
     rows = [
         it for it in report.fields_and_faults if not (it.outcome == "skipped" and it.is_decided)
     ]
@@ -146,7 +150,8 @@ def with_current_results(report: SearchReport) -> SearchReport:
     return inconclusive(report, reason, RENEW)
 
 
-def _how_to_try(report: SearchReport) -> str:
+def _how_to_try(report: SearchReport) -> str | None:
+    """None = the list of the runs tells more."""
     if any(row.is_outdated for row in report.runs):
         return RENEW
     if report.count("left"):
@@ -155,7 +160,7 @@ def _how_to_try(report: SearchReport) -> str:
         return "this shard has no runs: use fewer shards"
     if not report.fields_and_faults:
         return "add a fault or the property 'updates', or name the runs to check with --only"
-    return LIST
+    return None
 
 
 def inconclusive(report: SearchReport, reason: str, hint: str) -> SearchReport:

@@ -18,6 +18,7 @@ import msgspec
 import yaml
 
 from conclave.cluster.model.errors import BadRequest, StartFailed, WaitTimeout
+from conclave.cluster.model.hints import Hint
 from conclave.tools.explore.backend.kube.control_plane import new_kube
 from conclave.tools.explore.backend.workspace import open_workspace
 from conclave.tools.explore.model.progress import Fix
@@ -99,7 +100,7 @@ class Draft:
                 client.add_service(settings)
             except (StartFailed, WaitTimeout) as error:
                 usual = "check --run and --deployment, or add --no-check and edit the file"
-                error.hint = read_report(client.status(), SERVICE).hint or usual
+                error.advice = Hint(read_report(client.status(), SERVICE).hint or usual)
                 raise
             self.notes += read_report(client.status(), SERVICE).notes
             self._add_steps()

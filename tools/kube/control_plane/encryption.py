@@ -14,12 +14,15 @@ from conclave.cluster.kubernetes.layout import DEFAULT_PREFIX, Layout
 from conclave.cluster.kubernetes.stored import is_encrypted, provider_of
 from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.model.errors import BadRequest, ClusterError
+from conclave.cluster.model.hints import Hint, command
 from conclave.node.client.etcd_client import ClientError
 from conclave.node.client.ranges import PAGE_KEYS, paged
 from conclave.node.machine.interval import prefix_range
 
 FLAG: Final = "--encryption-provider-config"
-HINT: Final = f"conclave kube up -- {FLAG}=FILE  # the file of the API server that wrote them"
+HINT: Final = Hint(
+    command("kube.up", "--", f"{FLAG}=FILE"), "  # the file of the API server that wrote them"
+)
 KEYS_MAX: Final = 20_000
 
 
@@ -42,7 +45,7 @@ def explain_timeout(
             has_key = _value_of(FLAG, arguments) is not None
             need = "may lack the right key" if has_key else "needs their key"
             error.message += f"; objects are encrypted with {provider}, and it {need}"
-            error.hint = HINT
+            error.advice = HINT
             return
 
 

@@ -35,6 +35,7 @@ from typing import Final
 from conclave.atomic_file import replacing
 from conclave.cluster.host.accounts import check_may_write
 from conclave.cluster.model.errors import Conflict
+from conclave.cluster.model.hints import Hint, command, joined, then
 from conclave.cluster.settings.certificate import (
     LOCAL_NAMES,
     Authority,
@@ -156,9 +157,10 @@ class PlaneFiles:
         with open(path, encoding="utf-8", errors="replace") as file:
             tokens = {row[1]: row[0] for row in csv.reader(file) if len(row) > 1}
         if user not in tokens:
+            delete = joined(["rm", "-r", str(self.folder)])
             raise Conflict(
                 f"{path} has no token for {user}",
-                hint=f"conclave kube down, rm -r {self.folder}, then conclave kube up",
+                hint=then(Hint(command("kube.down"), f", {delete}"), command("kube.up")),
             )
         return tokens[user]
 

@@ -13,6 +13,7 @@ from typing import Any, Final
 
 from conclave.atomic_file import replacing
 from conclave.cluster.model.errors import Conflict
+from conclave.cluster.model.hints import again, joined, then
 from conclave.cluster.settings.kubeconfig import clusters_in, format_kubeconfig, parse_kubeconfig
 from conclave.tools.kube.control_plane.files import ADMIN
 
@@ -62,7 +63,7 @@ def read(path: Path, context: str) -> tuple[dict[str, Any], dict[str, Any]] | No
     except (KeyError, TypeError, ValueError, OSError) as error:
         raise Conflict(
             f"{path} is not a kubeconfig for cluster {context!r}; refusing to overwrite it",
-            hint=f"mv {path} {path}.old, then rerun the command",
+            hint=then(joined(["mv", str(path), f"{path}.old"]), again()),
         ) from error
     return document, clusters[context]
 

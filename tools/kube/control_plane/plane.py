@@ -21,6 +21,7 @@ from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.host.places import read_json, write_json
 from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.model.errors import ClusterError, Conflict, NotRunning, WaitTimeout
+from conclave.cluster.model.hints import again, command, then
 from conclave.cluster.model.service_settings.settings import Check, ServiceSettings
 from conclave.cluster.resources.ports import PortClaims, free_port
 from conclave.start import python_command
@@ -67,6 +68,7 @@ QUICK_CLAIMS: Final = "--pvclaimbinder-sync-period=1s"
 """If an operator updates a new claim, the volume controller's own update may conflict. It tries
 again only at its next resync, by default after up to 15 s. A search would take the pod for stuck.
 """
+START_ANEW: Final = then(command("kube.down"), again())
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -120,14 +122,14 @@ def start(client: ClusterClient, status: StatusDocument, wanted: Wanted) -> Iter
     if foreign := [name for name in NAMES if name in known and name not in commands]:
         raise Conflict(
             f"service {foreign[0]} already exists and is not a control-plane component",
-            hint=f"conclave service rm {foreign[0]}, then add it under another name",
+            hint=then(command("service.rm", foreign[0]), "add it under another name"),
         )
     if APISERVER.name in known:
         _check_flags(commands[APISERVER.name], wanted, remembered(files, wanted))
         if wanted.trace and not known[APISERVER.name].get("trace"):
             raise Conflict(
                 "the API server is already running without --trace",
-                hint="conclave kube down, then rerun the command",
+                hint=START_ANEW,
             )
     else:
         encryption.check_key(client, status, wanted.arguments)
@@ -183,7 +185,7 @@ def _check_flags(command: Sequence[str], given: Wanted, whole: Wanted) -> None:
     if differs or lacks:
         raise Conflict(
             f"the API server is already running with different flags: {' '.join(has) or 'none'}",
-            hint="conclave kube down, then rerun the command",
+            hint=START_ANEW,
         )
 
 

@@ -21,6 +21,7 @@ from typing import Final
 
 from conclave.cluster.model.document import ServiceDocument
 from conclave.cluster.model.errors import WaitTimeout
+from conclave.cluster.model.hints import Hint, command
 from conclave.tools.kube.api import API_SERVICES, DEFINITIONS, condition_status
 from conclave.tools.kube.client import Document
 from conclave.tools.kube.client.discovery import DISCOVERY, paths_in
@@ -95,7 +96,7 @@ class Kinds:
         self._watched, self._keys = set(), {}
         self._access.client.start([CONTROLLER_MANAGER.name], wait=False)
         if self._running(APISERVER.name):  # it does not become ready without one
-            _wait(self._controllers_wait_for, "conclave logs controller-manager")
+            _wait(self._controllers_wait_for, command("logs", CONTROLLER_MANAGER.name))
             self._access.client.wait(f"service {CONTROLLER_MANAGER.name}=running")
             self._watched = found
 
@@ -112,7 +113,8 @@ class Kinds:
         if server is None:
             return None
         kinds: set[Kind] = set()
-        _wait(partial(self._read_kinds, server, kinds), "conclave kube kubectl get crds")
+        hint = Hint(command("kube.kubectl"), " get crds")  # kubectl would take a later `-c`
+        _wait(partial(self._read_kinds, server, kinds), hint)
         deadline, unlisted = time.monotonic() + LIST_S, kinds - self._listed
         while unlisted := {each for each in unlisted if not self._list(server, each)}:
             if time.monotonic() > deadline:
@@ -169,7 +171,7 @@ def aggregated_kinds(api: Document, served: Iterable[str]) -> list[Kind]:
     return [Kind(path, api["metadata"]["uid"], 0) for path in served if path.startswith(prefix)]
 
 
-def _wait(waits_for: Callable[[], str], hint: str) -> None:
+def _wait(waits_for: Callable[[], str], hint: Hint) -> None:
     deadline = time.monotonic() + WAIT_S
     while True:
         try:

@@ -16,6 +16,7 @@ from typing import Final
 
 from conclave.cluster.model.document import ServiceDocument
 from conclave.cluster.model.errors import WaitTimeout
+from conclave.cluster.model.hints import Hint, command
 from conclave.tools.kube.api import ADMISSION, API_SERVICES, DEFINITIONS
 from conclave.tools.kube.client import Document
 from conclave.tools.kube.control_plane.part import (
@@ -87,7 +88,7 @@ class Rest:
                 reasons = filter(None, (names and f"these objects keep changing: {names}", work))
                 raise WaitTimeout(
                     f"Kubernetes did not settle within {timeout_s:g} s: {'; '.join(reasons)}",
-                    hint="conclave kube kubectl get events -A",
+                    hint=Hint(command("kube.kubectl"), " get events -A"),
                 )
             time.sleep(POLL_S if quiet else min(max(POLL_S, waited_s / 10), POLL_MAX_S))
 

@@ -6,6 +6,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
+from conclave.cluster.model.hints import command
 from conclave.tools.kube.client import Document
 from conclave.tools.kube.errors import BadManifest, NoDeployment
 from conclave.tools.kube.images import matches
@@ -82,7 +83,9 @@ def prepare(
         reason = f"it lacks the field {error}" if isinstance(error, KeyError) else error
         raise BadManifest(
             f"a workload, Service, webhook or Certificate in 'install' is malformed: {reason}",
-            hint="conclave run --kube -- kubectl apply --dry-run=server -f FILE",
+            hint=command(
+                "run", "--", "kubectl", "apply", "--dry-run=server", "-f", "FILE", kube=True
+            ),
         ) from error
     found.objects = sorted(objects, key=lambda each: RANKS.get(kind_of(each), 0))
     return found

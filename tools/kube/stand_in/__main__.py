@@ -22,6 +22,7 @@ from conclave import syscalls
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.model.document import ServiceDocument
 from conclave.cluster.model.errors import ClusterError
+from conclave.cluster.model.hints import command
 from conclave.tools.kube.client.client import KubeClient
 from conclave.tools.kube.client.kubeconfig import load_kubeconfig
 from conclave.tools.kube.control_plane.address import own_server
@@ -114,18 +115,19 @@ def main(words: list[str]) -> None:
     options = FileOptions()
     if words[0].startswith(OPTIONS):
         options = msgspec.json.decode(words.pop(0).removeprefix(OPTIONS), type=FileOptions)
-    deployment, name, variables, *command = words
+    deployment, name, variables, *program = words
     signal.signal(signal.SIGINT, signal.SIG_DFL)
     try:
         service = Service(deployment, is_service=bool(name))
         if reason := namespaces.refusal():
-            say(f"{reason}, so the program has no in-cluster configuration; see conclave doctor")
+            doctor = command("doctor")
+            say(f"{reason}, so the program has no in-cluster configuration; see {doctor}")
         else:
             namespaces.enter_user_namespace()
         if not name:
             syscalls.die_with_parent(signal.SIGTERM)
         # `asyncio.run` would wait for the program after an error.
-        work = service.run(Request(command, variables.split("="), options))
+        work = service.run(Request(program, variables.split("="), options))
         exit_with(asyncio.new_event_loop().run_until_complete(work))
     except ClusterError as error:
         say("; ".join(filter(None, (error.message, error.hint))))

@@ -51,7 +51,7 @@ class Workload(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
             value = getattr(self, name)
             needed = name in ("keys", "timeout_ms")
             if not isinstance(value, int | float) or value < 0 or (needed and not value):
-                raise BadDrill(f"workload: invalid value {value!r} for {name}")
+                raise BadDrill(f"invalid value {value!r} for {name}", subject="workload")
 
 
 class Steady(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):

@@ -12,6 +12,7 @@ from random import Random
 
 from conclave.cluster.management.condition import LIVE_WORDS, NODE
 from conclave.cluster.model.errors import BadRequest
+from conclave.cluster.model.hints import Hint, command
 from conclave.cluster.model.names import NODE_NAME
 from conclave.cluster.model.quorum import quorum_of
 from conclave.cluster.model.selector import SINGULAR, Candidate, resolve
@@ -136,7 +137,7 @@ class ExpectedState:
         if until == COMPACTED and not self.has_compacted:
             raise BadRequest("no earlier step compacts", hint="add a 'compact' step before it")
         if found := NODE.fullmatch(until):
-            name, state = found.groups()
+            *_, name, state = found.groups()
             if NODE_NAME.fullmatch(name) and name not in self.names:
                 raise BadRequest(f"no node matches {name!r}")
             if name in self.down and state in LIVE_WORDS - {State.PAUSED.value}:
@@ -155,5 +156,5 @@ class ExpectedState:
                 f"{size - self.down_min} of {counted(size, 'node')} running",
                 hint="add a 'start' or 'resume' step before the wait, or wait for no-leader"
                 if size >= TOLERANT_SIZE
-                else "use three or more nodes: conclave up 3 -c another-name",
+                else Hint("use three or more nodes: ", command("up", 3, c="another-name")),
             )

@@ -23,6 +23,7 @@ from typing import Any, Final, TypeVar
 import msgspec
 import yaml
 
+from conclave.cluster.model.hints import Hint, command, then
 from conclave.tools.kube.control_plane.part import FAKE_NODES_MAX
 from conclave.tools.scenario.errors import BadDrill
 from conclave.tools.scenario.plan.drill import Drill, KubernetesPlan
@@ -51,7 +52,7 @@ from conclave.tools.scenario.plan.step import (
 )
 from conclave.tools.scenario.plan.variable import LATE, as_written
 from conclave.tools.scenario.plan.yaml_value import YamlValue, open_tree
-from conclave.tools.terminal.shell_words import as_argument, shell_word
+from conclave.tools.terminal.shell_words import as_argument
 from conclave.transport.text_file import BadText, read_text
 from conclave.transport.yaml_tree import read_yaml_text
 
@@ -62,8 +63,8 @@ REPEAT_MAX: Final = 100_000
 STEP_LISTS: Final = frozenset({"setup", "steps", "always"})
 FAKE_NODES_KEYS: Final = ("fake_nodes", "fake-nodes")
 """The spellings of `Cluster.kube` and `conclave kube up` for the key `nodes` of `kubernetes`."""
-VALIDATE: Final = "conclave drill validate"
-EXAMPLE: Final = "conclave drill show leader-kill prints an example"
+VALIDATE: Final = "drill.validate"
+EXAMPLE: Final = Hint(command("drill.show", "leader-kill"), " prints an example")
 Items = dict[str, YamlValue]
 Some = TypeVar("Some")
 
@@ -85,7 +86,7 @@ def load_drill(
     Raises:
         BadDrill: the file cannot be read, or is no drill.
     """
-    text = text_of(path, "conclave drill ls", read)
+    text = text_of(path, command("drill.ls"), read)
     with hinting(edit_hint(VALIDATE, path) if text.strip() else EXAMPLE):
         return read_drill(
             text, path.name, variables, kubernetes=kubernetes, needs_steps=needs_steps
@@ -93,21 +94,21 @@ def load_drill(
 
 
 @contextmanager
-def hinting(hint: str) -> Iterator[None]:
+def hinting(hint: Hint) -> Iterator[None]:
     """Give this hint to a `BadDrill` that has none."""
     try:
         yield
     except BadDrill as error:
-        error.hint = error.hint or hint
+        error.advice = error.advice or hint
         raise
 
 
-def edit_hint(command: str, path: Path) -> str:
-    """Return the hint for a mistake in a file, which `command` checks."""
-    return f"edit the file, then {command} {shell_word(as_argument(path))}"
+def edit_hint(method: str, path: Path) -> Hint:
+    """Return the hint for a mistake in a file, which the command `method` checks."""
+    return then("edit the file", command(method, as_argument(path)))
 
 
-def text_of(path: Path, hint: str, read: Callable[[Path], str] = read_text) -> str:
+def text_of(path: Path, hint: Hint, read: Callable[[Path], str] = read_text) -> str:
     """Return the text of a file.
 
     Args:
@@ -159,7 +160,8 @@ def read_drill(
         try:
             values[known[key].name] = _reader(key, known[key])(inner)
         except BadDrill as error:
-            error.hint = _port_hint(error.data.get("variable"), items.get("services")) or error.hint
+            if hint := _port_hint(error.data.get("variable"), items.get("services")):
+                error.advice = Hint(hint)
             raise
     for name in ("name", "title"):  # which only reports show
         values[name] = as_written(values.get(name, ""))

@@ -170,7 +170,7 @@ def read_struct(kind: type[Value], source: YamlValue) -> Value:
     try:
         return kind(**values)
     except BadDrill as error:  # the class checks its own values
-        raise source.wrong(error.message.removeprefix(f"{source.path}: "), error.hint) from error
+        raise source.wrong(error.problem, error.advice) from error
 
 
 def _read_values(kind: type[msgspec.Struct], items: dict[str, YamlValue]) -> dict[str, Any]:

@@ -14,7 +14,7 @@ from functools import partial
 from pathlib import Path
 
 from conclave.cluster.model.errors import ClusterError
-from conclave.tools.scenario.errors import BadDrill
+from conclave.tools.scenario.errors import BadDrill, add_position
 from conclave.tools.scenario.plan.yaml_value import YamlValue, open_tree
 from conclave.transport.text_file import BadText
 from conclave.transport.yaml_tree import read_yaml_text
@@ -55,13 +55,6 @@ def naming_lines(path: Path, variables: Mapping[str, str] = os.environ) -> Itera
             if value := root and _find(root, error.data["key"]):
                 add_position(error, value.file, value.line)
         raise
-
-
-def add_position(error: ClusterError, file: str, line: int) -> None:
-    """Let an error begin with `file:line: `."""
-    error.message = f"{file}:{line}: {error.message}"
-    error.args = (error.message,)
-    error.data |= {"file": file, "line": line}
 
 
 def _tree_of(path: Path, variables: Mapping[str, str]) -> YamlValue | None:

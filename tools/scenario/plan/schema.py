@@ -17,6 +17,7 @@ from typing import Any, Literal, get_args, get_origin
 
 import msgspec
 
+from conclave.cluster.model.hints import command
 from conclave.tools.scenario.plan.drill import Drill
 from conclave.tools.scenario.plan.file import FAKE_NODES_KEYS, SCHEMA, STEP_LISTS
 from conclave.tools.scenario.plan.notation import (
@@ -47,7 +48,7 @@ def drill_schema() -> Schema:
     fields["kubernetes"] = {"anyOf": [{"type": ["boolean", "integer"]}, plane]}
     return {
         "$schema": "https://json-schema.org/draft/2020-12/schema",
-        "title": "conclave drill",
+        "title": str(command("drill")),
         **_object_schema(fields, ["steps"]),
         "$defs": {"step": _any_step_schema()},
     }

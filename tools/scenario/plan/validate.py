@@ -9,7 +9,8 @@ leader`, a `kill n1` is not refused, because another node may have led.
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, nullcontext
 from dataclasses import replace
 from fnmatch import fnmatchcase
 from random import Random
@@ -26,6 +27,7 @@ from conclave.cluster.methods.nodes import OnNodes
 from conclave.cluster.methods.table import METHODS
 from conclave.cluster.model.document import CLIENT
 from conclave.cluster.model.errors import BadRequest, ClusterError, NoSuchNode
+from conclave.cluster.model.hints import Hint
 from conclave.cluster.model.link_selector import part, resolve_links, side_of
 from conclave.cluster.model.names import NAME
 from conclave.cluster.model.quorum import quorum_of
@@ -98,7 +100,7 @@ def validate_drill(drill: Drill, names: Sequence[str], *, has_learners: bool = F
     try:
         validate_services(drill.services)
     except BadRequest as error:
-        raise BadDrill(f"services: {error.message}", hint=error.hint, data=error.data) from error
+        raise BadDrill(f"services: {error.message}", hint=error.advice, data=error.data) from error
     services = service_selectors(drill.services) | _kube_names(drill)
     expected = ExpectedState(
         list(names), services, is_known=not has_learners, has_writes=drill.workload.rate > 0
@@ -256,14 +258,18 @@ def _check_step(step: Step, path: str, expected: ExpectedState) -> None:
                 _check_single(step, path, expected)
             except ClusterError as error:
                 text = f"{path} {describe_step(step)}: {error.message}"
-                raise BadDrill(text, hint=_hint(step, error), data={"key": path}) from error
+                raise BadDrill(text, hint=error.advice, data={"key": path}) from error
 
 
-def _hint(step: Step, error: ClusterError) -> str:
-    """Return the hint of an error in the words of drill files."""
-    if error.hint.startswith("for example "):
-        return FAULT_EXAMPLES.get(type(step), error.hint)
-    return error.hint.replace(HINT, f"{NEW_LEADER}, {COMPACTED}, {HINT}")
+@contextmanager
+def _with_example(step: Step) -> Iterator[None]:
+    """Replace a hint about the options of a command with an example in the words of drill files."""
+    try:
+        yield
+    except BadRequest as error:
+        if error.advice and not error.advice.commands:
+            error.advice = Hint(FAULT_EXAMPLES[type(step)])
+        raise
 
 
 def _check_single(step: Step, path: str, expected: ExpectedState) -> None:
@@ -316,8 +322,14 @@ def _words(selectors: Iterable[str]) -> list[str]:
 
 
 def _check_condition(text: str, expected: ExpectedState) -> None:
-    parse(text)
-    name = found[1] if (found := NODE.fullmatch(text.strip())) else ""
+    found = NODE.fullmatch(text.strip())
+    try:
+        parse(text)
+    except BadRequest as error:
+        if found is None:  # otherwise, the hint lists the states of a node
+            error.advice = Hint(f"one of: {NEW_LEADER}, {COMPACTED}, {HINT}")
+        raise
+    name = found.groups()[-2] if found else ""
     if name not in expected.services and name.partition(".")[0] in expected.services:
         _resolve_names(name, expected)  # a role of a service without `leads`
 
@@ -339,14 +351,19 @@ def _check_parameters(step: Step, expected: ExpectedState) -> None:
         case Kill():
             signal_of(step)
         case Slow():
-            check_slow(step, services[0] if services else "")
+            with _with_example(step):
+                check_slow(step, services[0] if services else "")
         case Promote() | Remove() | Replace() | Failpoint() | Transfer() if services:
             raise BadRequest(f"{services[0]} is a service, but {step_name(step)} requires a node")
         case Failpoint():
-            check_point(step)
+            with _with_example(step):
+                check_point(step)
         case Link():
             for link in resolve_links(step.ways, nodes, FIXED_RANDOM, clients):
-                impairment_of(step, link)
+                # The hints about `answer` and `profile` name values, which a drill file shares.
+                is_plain = step.answer is None and not step.profile
+                with _with_example(step) if is_plain else nullcontext():
+                    impairment_of(step, link)
         case Partition() if step.groups and _has_names_only(step, expected):
             part(step.groups, nodes, FIXED_RANDOM, clients)
         case Transfer(to=str(selector)):
@@ -381,11 +398,12 @@ def _resolve_names(selector: str, expected: ExpectedState) -> list[str] | None:
         if expected.members_change:
             return None
         if selector.partition(".")[0] in expected.services:
-            error.hint = "NAME.leader and NAME.followers require the service's 'leads' key"
+            error.advice = Hint("NAME.leader and NAME.followers require the service's 'leads' key")
         elif NAME.fullmatch(selector) and not TAKEN_NAME.fullmatch(selector):
-            error.hint = f"if it is a service, the drill needs services: {{{selector}: {{}}}}"
+            hint = f"if it is a service, the drill needs services: {{{selector}: {{}}}}"
             if fnmatchcase(selector, FAKE_NODES_PATTERN):
-                error.hint = "for a fake node, the drill needs kubernetes: {nodes: NUMBER}"
+                hint = "for a fake node, the drill needs kubernetes: {nodes: NUMBER}"
+            error.advice = Hint(hint)
         raise
     by_name = all(word in (*expected.names, "all") for word in words)
     return names if by_name else None

@@ -13,11 +13,12 @@ from dataclasses import dataclass, replace
 
 import yaml
 
+from conclave.cluster.model.hints import Hint
 from conclave.spelling import meant
-from conclave.tools.scenario.errors import BadDrill
+from conclave.tools.scenario.errors import BadDrill, add_position
 from conclave.tools.scenario.plan.toml_tree import parse_toml
 from conclave.tools.scenario.plan.variable import VARIABLE, fill
-from conclave.tools.scenario.secret.hiding import hide_variables
+from conclave.tools.scenario.secret.hiding import hidden_hint, hide_variables
 from conclave.transport.yaml_tree import BadYaml, line_of, parse_yaml
 
 
@@ -36,15 +37,15 @@ class YamlValue:
     line: int = 1
     """The line of the key, if there is one. The value may begin on a later line."""
 
-    def wrong(self, text: str, hint: str = "") -> BadDrill:
+    def wrong(self, text: str, hint: Hint | str = "") -> BadDrill:
         """Return an error with the position of this value. It names variables, not their values."""
         where = f"{self.path}: " if self.path else ""
         hide = hide_variables(self.used)
-        return BadDrill(
-            f"{self.file}:{self.line}: {where}{hide(text)}",
-            hint=hide(hint),
-            data={"file": self.file, "line": self.line, "key": self.path},
+        error = BadDrill(
+            where + hide(text), hint=hidden_hint(Hint(hint), hide), data={"key": self.path}
         )
+        add_position(error, self.file, self.line)
+        return error
 
     def unknown(self, noun: str, word: str, allowed: Collection[str]) -> BadDrill:
         """Return an error about a word that is not allowed here, with the one that was meant."""

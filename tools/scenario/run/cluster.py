@@ -14,7 +14,8 @@ from typing import cast
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.client.launch import launch
 from conclave.cluster.model.document import Progress
-from conclave.cluster.model.errors import BadRequest, NotRunning
+from conclave.cluster.model.errors import BadRequest, ClusterError, NotRunning
+from conclave.cluster.model.hints import Command, Hint
 from conclave.cluster.settings.config import ClusterConfig
 from conclave.tools.own_program import conclave_command
 from conclave.tools.scenario.errors import BadDrill
@@ -51,7 +52,7 @@ def cluster_config(plan: ClusterPlan, name: str, *, judges_service: bool = False
         # The options in the message: `--election-timeout` is the key `election-timeout`.
         named = [it for it in re.findall(r"--(\w[\w-]*)", error.message) if it in plan.settings]
         key = f"cluster.settings.{named[0]}" if named else "cluster"
-        raise BadDrill(f"cluster: {error.message}", hint=error.hint, data={"key": key}) from error
+        raise BadDrill(f"cluster: {error.message}", hint=error.advice, data={"key": key}) from error
 
 
 @contextmanager
@@ -72,6 +73,26 @@ def own_cluster(
                 if progress["phase"] == "ready":
                     on_progress(f"{config.nodes} nodes up in {progress['ms'] / 1e3:.2f} s")
         yield client
+    except ClusterError as error:
+        error.advice = after_deletion(error.advice, config.name)
+        raise
     finally:
         with suppress(NotRunning):
             client.down(wipe=True)
+
+
+def after_deletion(hint: Hint, cluster: str | None = None) -> Hint:
+    """Return what is left of a hint when its temporary cluster is gone. Pure.
+
+    A command without a cluster would reach the user's own one. A hint that begins with such a
+    command is dropped. After prose, which still helps, the command gets the placeholder `NAME`.
+    """
+
+    def is_lost(part: Command | str) -> bool:
+        if isinstance(part, str):
+            return False
+        return part.lacks_cluster or (cluster is not None and part.cluster == cluster)
+
+    if hint and is_lost(hint.parts[0]):
+        return Hint()
+    return hint.replacing(lambda each: each._replace(cluster="NAME") if is_lost(each) else each)

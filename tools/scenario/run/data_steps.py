@@ -66,7 +66,7 @@ class DataSteps:
                     Access(status, self._cluster.token()["token"]), SaveSnapshot(path=str(path))
                 )
         except ClusterError as error:
-            raise StepFailed(error.message, hint=error.hint) from error
+            raise StepFailed(error.message, hint=error.advice) from error
         if not saved["quorum"]:
             hint = "take the snapshot while the cluster has a quorum"
             raise StepFailed(saved["warnings"][0], hint=hint)
@@ -89,7 +89,7 @@ class DataSteps:
         except Conflict as error:
             if "plan" not in error.data:
                 raise
-            raise BadRequest(error.message, hint=error.hint) from error  # the drill's mistake
+            raise BadRequest(error.message, hint=error.advice) from error  # the drill's mistake
         plan, result = recovery["plan"], recovery["result"]
         if plan is None or result is None:
             return {**recovery, "resolved": []}

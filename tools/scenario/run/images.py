@@ -18,6 +18,7 @@ import msgspec
 from conclave.atomic_file import replacing
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.model.errors import BadRequest, ClusterError, Conflict
+from conclave.cluster.model.hints import Hint, command
 from conclave.cluster.model.service_settings.command import shell_variables
 from conclave.node.config import IN_POD_VARIABLE
 from conclave.tools.kube.control_plane.files import PlaneFiles
@@ -61,7 +62,7 @@ def images_of(drill: Drill) -> Images:
             _require_program(text)
         except BadRequest as error:
             raise BadDrill(
-                f"image {pattern}: {error.message}", hint=error.hint, data=KEY
+                f"image {pattern}: {error.message}", hint=error.advice, data=KEY
             ) from error
     inherited = {name: os.environ[name] for name in INHERITED if name in os.environ}
     return Images(
@@ -117,13 +118,13 @@ def _await_programs(client: ClusterClient) -> None:
     if nodes is None:
         raise Conflict(
             "'images' needs fake nodes, but the control plane has none",
-            hint="add 'nodes: 1' to 'kubernetes', or run conclave kube up --fake-nodes 1",
+            hint=Hint("add 'nodes: 1' to 'kubernetes', or run ", command("kube.up", fake_nodes=1)),
         )
     try:
         while access.page(nodes, "/images") and time.monotonic() < deadline_s:
             time.sleep(POLL_S)
     except KubeError as error:
-        raise Conflict(error.message, hint=f"conclave restart {FAKE_NODES}") from error
+        raise Conflict(error.message, hint=command("restart", FAKE_NODES)) from error
 
 
 def _require_machine() -> None:

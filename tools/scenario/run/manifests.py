@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 
 from conclave.cluster.client.client import ClusterClient
+from conclave.cluster.model.hints import command
 from conclave.tools.kube.manifests.install import Installation
 from conclave.tools.kube.manifests.prepare import Manifests, prepare
 from conclave.tools.kube.manifests.read import read_source
@@ -35,7 +36,7 @@ def read_manifests(drill: Drill, *, has_objects: bool = False) -> Manifests:
     if stand_ins and refusal():
         found.notes.append(
             f"{refusal()}, so a service with 'deployment' has no in-cluster configuration, no"
-            " --leader-elect and no ports of its own; see conclave doctor"
+            f" --leader-elect and no ports of its own; see {command('doctor')}"
         )
     return found
 

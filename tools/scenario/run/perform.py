@@ -23,6 +23,7 @@ from conclave.cluster.client.etcd_access import open_client
 from conclave.cluster.client.interruption import Interrupter
 from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.model.errors import BadRequest, ClusterError, WaitTimeout
+from conclave.cluster.model.hints import command
 from conclave.cluster.model.node_choice import endpoints_of
 from conclave.cluster.model.request_id import new_request_id
 from conclave.node.client.etcd_client import ClientError, EtcdClient
@@ -204,7 +205,7 @@ class Performer:
         except ClusterError as error:
             self.failed_step = self.failed_step or At(at_ms=at_ms, steps=(step,))
             text = f"{describe_step(step)}: {error.message}"
-            raise StepFailed(text, hint=error.hint, data=error.data) from error
+            raise StepFailed(text, hint=error.advice, data=error.data) from error
 
     def _command(self, step: Step, random: Random) -> Step:
         """Execute one management command, with its random choices resolved."""
@@ -314,7 +315,7 @@ class Performer:
                 waited = self._cluster.wait(f"term>{self._terms[-1]}", timeout_ms=timeout_ms)
             except WaitTimeout as error:
                 text = f"no new leader was elected within {format_duration(timeout_ms)}"
-                raise WaitTimeout(text, hint=error.hint, data=error.data) from error
+                raise WaitTimeout(text, hint=error.advice, data=error.data) from error
             until, timeout_ms = "ready", timeout_ms - round(waited["waited_ms"])
         self._cluster.wait(until, timeout_ms=max(1, timeout_ms), for_ms=round(step.for_ms))
 
@@ -332,7 +333,7 @@ class Performer:
                 with suppress(ClientError):
                     answer = CompactResponse(client.compact(revision).header.revision)
         except ClientError as error:
-            raise StepFailed(str(error), hint="conclave status") from error
+            raise StepFailed(str(error), hint=command("status")) from error
         end_ns = time.monotonic_ns() if answer is not None else None
         outcome: Outcome = "ok" if answer is not None else "unknown"
         asked = Compaction(revision)
@@ -360,7 +361,7 @@ class Performer:
                 while not _is_compacted(client, last.revision - 1):
                     if time.monotonic() > deadline_s:
                         text = f"the member at {endpoint} has not compacted its history"
-                        raise StepFailed(text, hint="conclave status")
+                        raise StepFailed(text, hint=command("status"))
                     self.sleep(POLL_MS)
 
     def _exec(self, step: Shell) -> None:

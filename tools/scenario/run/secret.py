@@ -19,7 +19,7 @@ from conclave.tools.scenario.plan.step import Command, Wait
 from conclave.tools.scenario.plan.variable import variables_in
 from conclave.tools.scenario.run.cluster_secrets import inherited_credentials, secrets_now
 from conclave.tools.scenario.run.cluster_values import ClusterValues
-from conclave.tools.scenario.secret.hiding import Hide, Secrets, hidden_values
+from conclave.tools.scenario.secret.hiding import Hide, Secrets, hidden_hint, hidden_values
 
 
 def secrets_of(drill: Drill) -> Secrets:
@@ -59,7 +59,8 @@ def hiding_secrets(
 def _hide_in(error: ClusterError, hide: Hide) -> None:
     position = f"{error.data['file']}:" if "file" in error.data else ""
     kept = position if error.message.startswith(position) else ""
-    error.message, error.hint = kept + hide(error.message.removeprefix(kept)), hide(error.hint)
+    error.message = kept + hide(error.message.removeprefix(kept))
+    error.advice = hidden_hint(error.advice, hide)
     error.data, error.args = hidden_values(error.data, hide, ["file"]), (error.message,)
 
 

@@ -24,6 +24,7 @@ from urllib.parse import quote, quote_plus, unquote
 
 import msgspec
 
+from conclave.cluster.model.hints import Command, Hint
 from conclave.cluster.model.trace import CUT
 from conclave.tools.scenario.secret.fields import Named, fields_of
 from conclave.tools.scenario.secret.keys import CREDENTIAL_NAME, SECRET_NAME, is_password, is_public
@@ -98,6 +99,18 @@ class Secrets:
 def hide_variables(variables: Mapping[str, str]) -> Hide:
     """Return a function that replaces the values of these variables by `${NAME}`."""
     return Secrets(tuple(variables.items())).hide
+
+
+def hidden_hint(hint: Hint, hide: Hide) -> Hint:
+    """Return a hint without secrets in its prose, its arguments and the values of its options."""
+
+    def hidden(part: Command | str) -> Command | str:
+        if isinstance(part, str):
+            return hide(part)
+        options = tuple((name, value and hide(value)) for name, value in part.options)
+        return part._replace(arguments=tuple(map(hide, part.arguments)), options=options)
+
+    return Hint(*map(hidden, hint.parts))
 
 
 def hidden_values(value: Any, hide: Hide, without: Collection[str] = ()) -> Any:

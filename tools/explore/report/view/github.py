@@ -30,22 +30,22 @@ def annotation_lines(report: SearchReport, file: str | None) -> Iterator[str]:
     """Yield workflow commands. `file` is the scenario's path in the repository, if it has one."""
     place = f"file={file.translate(IN_PROPERTY)}," if file else ""
 
-    def command(level: str, title: str, lines: Iterable[str]) -> str:
+    def annotation(level: str, title: str, lines: Iterable[str]) -> str:
         message = "\n".join(map(printable, lines)).translate(IN_MESSAGE)
         return f"::{level} {place}title={printable(title).translate(IN_PROPERTY)}::{message}"
 
     for finding in report.findings:
-        yield command("error", finding.title, finding_lines(finding))
+        yield annotation("error", finding.title, finding_lines(finding))
     if report.outcome == "inconclusive":
-        yield command("error", "The search is inconclusive", [report.reason, *report.detail])
+        yield annotation("error", "The search is inconclusive", [report.reason, *report.detail])
     if stuck := stuck_clause(report.stuck):
-        yield command("warning", stuck.capitalize(), sign_texts(report.stuck))
+        yield annotation("warning", stuck.capitalize(), sign_texts(report.stuck))
     if panics := list(panic_lines(report)):
-        yield command("warning", "A controller panics or exits after a fault", panics)
+        yield annotation("warning", "A controller panics or exits after a fault", panics)
     for text in obsolete_texts(report):
-        yield command("warning", "An accepted finding is obsolete", [text])
+        yield annotation("warning", "An accepted finding is obsolete", [text])
     if partial := partial_text(report):
-        yield command("notice", "The search is partial", [partial])
+        yield annotation("notice", "The search is partial", [partial])
 
 
 def job_summary(report: SearchReport) -> str:

@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
+from conclave.cluster.model.hints import command
 from conclave.tools.explore.report.document import RunRow, SearchReport
 from conclave.tools.explore.report.view.extent import (
     first_pass_text,
@@ -43,7 +44,7 @@ def junit_xml(report: SearchReport) -> str:
         cases=[*_search_cases(report), *(_run_case(report, row) for row in report.runs)],
         output=report_lines(report),
     )
-    return suites_xml("conclave explore", [suite])
+    return suites_xml(str(command("explore")), [suite])
 
 
 def _search_cases(report: SearchReport) -> Iterator[Case]:

@@ -11,6 +11,7 @@ from typing import Final, NamedTuple
 
 from markupsafe import Markup
 
+from conclave.cluster.model.hints import command
 from conclave.cluster.model.trace import CONNECT, DISCONNECT
 from conclave.tools.explore.model.result import RunOutcome
 from conclave.tools.explore.report.document import (
@@ -123,7 +124,7 @@ def html_page(report: SearchReport) -> str:
         header(verdict, report.began, report.exit_code),
         [(name, title) for name, title, _ in shown],
         join([tiles(verdict), *(section(name, title, *content) for name, title, content in shown)]),
-        element("code", "conclave explore --json"),
+        element("code", str(command("explore", json=True))),
         SCHEMA,
     )
 
@@ -145,7 +146,7 @@ def _verdict(report: SearchReport) -> Verdict:
     reasons += (each.title for each in report.findings)
     return Verdict(
         name=report.name,
-        title="conclave explore: one fault at one request in each run",
+        title=f"{command('explore')}: one fault at one request in each run",
         tone=tone_of(report),
         meaning=" ".join(_untested(report)),
         reasons=[printable(each) for each in reasons],
