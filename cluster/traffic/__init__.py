@@ -9,7 +9,9 @@ of a target. The *relay* sees only bytes, and applies link faults for real etcds
     control_plane            the supervisor's side: where the API server is
     plan                     what the supervisor tells the proxy
     proxy, connection        the process with its ports; one connection through it
-    contexts                 its certificates
+    child_main               the first code of that process
+    gate                     admits or refuses each new connection
+    contexts                 the proxy's certificates
     delivery                 sends the request that a trap has kept
     etcd_grpc, etcd_json     turn bytes into calls, and back
     json_body                splits an open request of etcd_json into messages

@@ -5,6 +5,5 @@ etcd       the content and the effect of a put, a delete or a transaction
 kube       the content of a write to Kubernetes
 versions   its effect, from the resourceVersions that were known before
 seen       the objects that a service has received
-documents  reads those objects, and the body of a write
-changes    the fields in which the two differ
+changes    the fields in which the body of a write differs from such an object
 """
