@@ -4,7 +4,7 @@ The service has to notice a paused or cut-off member as it would without the pro
 sends nothing before the member has greeted it, and the member acknowledges the service's pings.
 
 Flow control is per stream: while one side does not read a stream, the other gets no new window for
-it. The member gets the service's windows (`grpc_windows`). Clients size their windows by the bytes
+it. The member gets the service's windows (`Windows`). Clients size their windows by the bytes
 that arrive, so a response passes frame by frame unless a stage may hold or change it.
 """
 
@@ -29,7 +29,6 @@ from conclave.cluster.traffic.call import (
 )
 from conclave.cluster.traffic.chain.record import Recorder
 from conclave.cluster.traffic.chain.stages import Chain
-from conclave.cluster.traffic.grpc_windows import Windows
 from conclave.node.api.call import requires_leader
 from conclave.node.api.connection import HEADER_FRAMES_MAX, HEADERS_BYTES_MAX
 from conclave.transport.errors import TransportError
@@ -52,7 +51,9 @@ from conclave.transport.grpc import (
     UnaryReply,
 )
 from conclave.transport.grpc.message import Compressed, inflate
+from conclave.transport.http2.connection import Http2Connection
 from conclave.transport.http2.event import DataReceived, StreamReset, WindowGrown
+from conclave.transport.http2.frame import WINDOW_MAX
 from conclave.transport.http2.limits import ANY_STREAMS, Limits
 from conclave.transport.http2.sender import INITIAL_WINDOW
 
@@ -72,6 +73,55 @@ FROM_MEMBER: Final = Limits(
     connection_window_bytes=INITIAL_WINDOW,
     refills_windows=False,
 )
+CONNECTION: Final = 0
+STREAM_WINDOW_MAX: Final = WINDOW_MAX // 2
+"""A new initial window adds to the windows of open streams, and the sum must not overflow."""
+
+
+class Windows:
+    """Gives one connection to the member the HTTP/2 receive windows of the service.
+
+    Link faults lie between the proxy and the member, so these windows limit the bytes per round
+    trip. Each is raised to what the service still accepts. Bytes that the proxy keeps or drops do
+    not use the service's windows, so the member gets that room back.
+    """
+
+    def __init__(self, service: Http2Connection, member: Http2Connection) -> None:
+        self._service = service
+        self._member = member
+        self._changed: dict[int, tuple[int, int]] = {}
+        """The arguments of `note` since the last `update`, by the member's stream ID."""
+        self._extra: dict[int, int] = {}
+        """Bytes that are granted beyond the service's windows, by the member's stream ID."""
+
+    def note(self, member_id: int, service_id: int, missing_bytes: int) -> None:
+        """Include a stream in the next `update`. The proxy needs `missing_bytes` of it before it
+        can pass anything on."""
+        self._changed[member_id] = service_id, missing_bytes
+
+    def forget(self, member_id: int) -> None:
+        """Remove a stream that has ended."""
+        self._changed.pop(member_id, None)
+        self._extra.pop(member_id, None)
+
+    def update(self) -> None:
+        """Grant what the service accepts now. A stream with queued bytes gets nothing."""
+        service, member = self._service, self._member
+        member.announce_initial_window(min(service.peer_initial_window, STREAM_WINDOW_MAX))
+        sizes: dict[int, int] = {}
+        for member_id, (service_id, missing_bytes) in self._changed.items():
+            self._extra.pop(member_id, None)
+            if service.pending_bytes(service_id):
+                continue
+            if missing_bytes:
+                self._extra[member_id] = missing_bytes
+            sizes[member_id] = service.peer_window(service_id) + missing_bytes
+        self._changed.clear()
+        size = service.peer_window(CONNECTION) + sum(self._extra.values())
+        # The connection comes first, as with clients. The order decides where etcd splits frames.
+        member.grant(CONNECTION, min(size, WINDOW_MAX))
+        for member_id, size in sizes.items():
+            member.grant(member_id, min(size, STREAM_WINDOW_MAX))
 
 
 class GrpcConnection(asyncio.Protocol):

@@ -12,12 +12,13 @@ from collections.abc import Iterator
 from contextlib import suppress
 from typing import Any, Final, NamedTuple
 
-from conclave.cluster.kubernetes.document import DEPTH_MAX, TooComplex
+from conclave.cluster.kubernetes.built_in import WITH_STATUS
+from conclave.cluster.kubernetes.document import DEPTH_MAX, TooComplex, from_protobuf
 from conclave.cluster.kubernetes.paths import Item, Path, children
+from conclave.cluster.kubernetes.protobuf import MAGIC
 from conclave.cluster.traffic.kubernetes.request import ApiRequest
-from conclave.cluster.traffic.writes.digest import Normalizer
-from conclave.cluster.traffic.writes.documents import read_document
-from conclave.cluster.traffic.writes.kube import SET_BY_SERVER, is_content
+from conclave.cluster.traffic.writes.digest import PARSED_BYTES_MAX, Normalizer
+from conclave.cluster.traffic.writes.kube import SET_BY_SERVER, is_content, parse_text
 from conclave.cluster.traffic.writes.seen import Seen
 
 MERGE_PATCH: Final = "application/merge-patch+json"
@@ -43,12 +44,12 @@ class Change(NamedTuple):
 
 def changes_of(request: ApiRequest, seen: Seen) -> list[Change]:
     """Return the changes of a create, an update or a patch; [] = they are unknown."""
-    sent = read_document(request, request.http.body)
+    sent = _read_document(request, request.http.body)
     baselines = [(seen.applied, True)] if request.is_apply and seen.applied else []
     baselines += (seen.object, request.verb == "update"), (b"", False)
     with suppress(TooComplex, RecursionError, ValueError):
         for wire, replaces in baselines if isinstance(sent, dict | list) else ():
-            found = _Comparison(request).of_body(read_document(request, wire), sent, replaces)
+            found = _Comparison(request).of_body(_read_document(request, wire), sent, replaces)
             if changes := [each for each in found if _has_effect(request, each.path)]:
                 return changes
     return []
@@ -126,3 +127,16 @@ def _resolve(value: Any, pointer: str) -> tuple[Path, Any]:
             exists = is_index and isinstance(value, list) and int(key) < len(value)
             path, value = (*path, Item("", key)), value[int(key)] if exists else None
     return path, value
+
+
+def _read_document(request: ApiRequest, wire: bytes) -> Any:
+    """Return a request's body, or a version of its object; None = it is unreadable or too large."""
+    if not 0 < len(wire) <= PARSED_BYTES_MAX:
+        return None
+    budget = Normalizer()
+    with suppress(TooComplex, ValueError, KeyError):
+        if not wire.startswith(MAGIC):
+            return parse_text(wire, request.media_type, budget)
+        has_status = request.resource in WITH_STATUS.get(request.group, ())
+        return from_protobuf(wire, request.group, budget, has_status=has_status)
+    return None
