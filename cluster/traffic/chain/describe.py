@@ -87,7 +87,7 @@ def key_text(key: bytes) -> str:
 
 def short_text(text: str) -> str:
     """Return the beginning of a name or an error."""
-    return text[:KEY_BYTES_MAX] + CUT * (len(text) > KEY_BYTES_MAX)
+    return text[:KEY_BYTES_MAX] + CUT if len(text) > KEY_BYTES_MAX else text
 
 
 def value_text(value: bytes) -> str:
@@ -108,7 +108,10 @@ def shown_value(value: bytes, text: str = "") -> Value:
 
 def undecoded(size: int, *, compressed: bool = False) -> str:
     """Return the words of a message that was not decoded. `size` is in bytes; 0 = unknown."""
-    return f"({size} bytes{' compressed' * compressed}, not decoded)" if size else "(not decoded)"
+    if not size:
+        return "(not decoded)"
+    unit = "bytes compressed" if compressed else "bytes"
+    return f"({size} {unit}, not decoded)"
 
 
 def describe_request(method: str, request: Any) -> Words:
@@ -179,19 +182,21 @@ def _range(request: Any) -> Words:
     order = ""
     if request.sort_order or request.sort_target:
         name = ORDERS.get(request.sort_target, "key")
-        order = f"by {name}" + " descending" * (request.sort_order == rpc.RangeRequest.DESCEND)
+        order = f"by {name}"
+        if request.sort_order == rpc.RangeRequest.DESCEND:
+            order += " descending"
     text = _listed(
         _extent(request),
-        f"at rev {request.revision}" * (request.revision > 0),
-        f"create <= {request.max_create_revision}" * bool(request.max_create_revision),
-        f"create >= {request.min_create_revision}" * bool(request.min_create_revision),
-        f"mod <= {request.max_mod_revision}" * bool(request.max_mod_revision),
-        f"mod >= {request.min_mod_revision}" * bool(request.min_mod_revision),
+        f"at rev {request.revision}" if request.revision > 0 else "",
+        f"create <= {request.max_create_revision}" if request.max_create_revision else "",
+        f"create >= {request.min_create_revision}" if request.min_create_revision else "",
+        f"mod <= {request.max_mod_revision}" if request.max_mod_revision else "",
+        f"mod >= {request.min_mod_revision}" if request.min_mod_revision else "",
         order,
-        f"limit {request.limit}" * bool(request.limit),
-        "count only" * request.count_only,
-        "keys only" * request.keys_only,
-        "serializable" * request.serializable,
+        f"limit {request.limit}" if request.limit else "",
+        "count only" if request.count_only else "",
+        "keys only" if request.keys_only else "",
+        "serializable" if request.serializable else "",
     )
     return Words(text, request.key)
 
@@ -252,7 +257,9 @@ def _comparison(compare: Any, key: bytes, values: list[Value]) -> str:
     value = getattr(compare, field)
     shown = _value(value, values) if word == "value" else f"{value:x}" if word == "lease" else value
     subject = _listed(_other(compare.key, key), _extent(compare))
-    return f"{word}{f'({subject})' * bool(subject)} {SIGNS.get(compare.result, '?')} {shown}"
+    if subject:
+        word += f"({subject})"
+    return f"{word} {SIGNS.get(compare.result, '?')} {shown}"
 
 
 def _of_lease(request: Any) -> Words:
@@ -317,13 +324,15 @@ def _found(response: Any, key: bytes, values: list[Value], left_out: int = 0) ->
     sent = len(response.kvs) + left_out
     shown = _some([_pair(each, key, values) for each in response.kvs[:ITEMS_MAX]], sent, ", ")
     if response.count != sent:
-        return _spaced(f"count {response.count}{':' * bool(shown)}", shown)
+        return f"count {response.count}: {shown}" if shown else f"count {response.count}"
     return shown or "no key"
 
 
 def _pair(pair: Any, key: bytes, values: list[Value]) -> str:
-    created = f"create {pair.create_revision}" * (pair.create_revision != pair.mod_revision)
-    facts = _listed(created, f"mod {pair.mod_revision}", f"lease {pair.lease:x}" * bool(pair.lease))
+    created = f"create {pair.create_revision}" if pair.create_revision != pair.mod_revision else ""
+    facts = _listed(
+        created, f"mod {pair.mod_revision}", f"lease {pair.lease:x}" if pair.lease else ""
+    )
     return _spaced(_other(pair.key, key), _value(pair.value, values), f"({facts})")
 
 

@@ -64,7 +64,7 @@ def describe_response(request: ApiRequest, found: Summary) -> str:
     """Return the words of a response that is not an error."""
     words = [_version(found)]
     if found.items is not None:
-        words = [counted(found.items, "item"), "more follow" * found.continues, *words]
+        words = [counted(found.items, "item"), "more follow" if found.continues else "", *words]
     elif request.verb == "create" and not request.subresource:
         words.insert(0, f"created {found.name}".strip())
     elif request.verb == "delete":
@@ -75,7 +75,7 @@ def describe_response(request: ApiRequest, found: Summary) -> str:
 def describe_event(event: Event) -> str:
     """Return the words of a change that a watch has delivered."""
     terminating = event.object.deleting and event.type != "DELETED"
-    words = (event.type.lower(), "terminating" * terminating, _version(event.object))
+    words = (event.type.lower(), "terminating" if terminating else "", _version(event.object))
     return ", ".join(filter(None, words))
 
 
@@ -117,12 +117,14 @@ def _request_words(request: ApiRequest) -> Iterator[str]:
         yield request.http.method
         yield f"upgrade to {to}" if (to := request.http.headers.get("upgrade")) else ""
         return
-    yield "dry run" * request.is_dry_run
+    if request.is_dry_run:
+        yield "dry run"
     yield request.option("labelSelector")
     yield request.option("fieldSelector")
     if request.verb == WATCH:
         yield f"from version {request.version}" if request.resumes else FROM_NOW
-        yield WITH_STATE * request.has("sendInitialEvents")
+        if request.has("sendInitialEvents"):
+            yield WITH_STATE
     elif request.verb == "update":
         yield f"if version {sent}" if (sent := request.read_body().version) else ""
     elif request.verb == "patch":
@@ -130,7 +132,8 @@ def _request_words(request: ApiRequest) -> Iterator[str]:
     else:
         yield f"version {named}" if (named := request.option("resourceVersion")) else ""
         yield f"limit {limit}" if (limit := request.option("limit")) else ""
-        yield "next page" * bool(request.option("continue"))
+        if request.option("continue"):
+            yield "next page"
 
 
 def _patch_words(request: ApiRequest) -> str:
@@ -138,7 +141,9 @@ def _patch_words(request: ApiRequest) -> str:
     text = " ".join(body[:PATCH_BYTES_MAX].decode(errors="ignore").split())
     if is_confidential(request) or not text.isprintable():
         return f"{kind} ({len(body)} bytes)".strip()
-    return f"{kind} {text}{CUT * (len(body) > PATCH_BYTES_MAX)}".strip()
+    if len(body) > PATCH_BYTES_MAX:
+        text += CUT
+    return f"{kind} {text}".strip()
 
 
 def is_confidential(request: ApiRequest) -> bool:

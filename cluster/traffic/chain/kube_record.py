@@ -145,7 +145,9 @@ class KubeRecording(Recorder):
     def _end_watch(self, at_ms: float, outcome: Outcome, error: str) -> None:
         injected = self._call.injected
         if self._watch_error:
-            outcome, error = "error", self._watch_error + " (injected)" * bool(injected)
+            outcome, error = "error", self._watch_error
+            if injected:
+                error += " (injected)"
         key, text = describe_key(self._request.key), self._call.remarked(error)
         self._add(at_ms, outcome, END, key, request=WATCH, response=text, injected=injected)
 

@@ -65,7 +65,11 @@ class Leases:
         lease = self._leases.get(number)
         if lease is None or revision <= since:
             return ""
-        causes = ["expired"] * (now_ms >= lease.due_ms) + ["revoked"] * lease.revoked
+        causes = []
+        if now_ms >= lease.due_ms:
+            causes.append("expired")
+        if lease.revoked:
+            causes.append("revoked")
         return f"lease {number:x} {' or '.join(causes)}" if causes else ""
 
 

@@ -379,9 +379,8 @@ class WatchRecording(Recording):
         words, revision = describe_event(event), event.kv.mod_revision
         if event.type != event.DELETE:
             self._traces.leases.changed(event.kv)
-        else:
-            cause = self._traces.leases.cause(words.key, revision, at_ms)
-            words = words._replace(text=words.text + f" ({cause})" * bool(cause))
+        elif cause := self._traces.leases.cause(words.key, revision, at_ms):
+            words = words._replace(text=f"{words.text} ({cause})")
         self._add(at_ms, "ok", EVENT, words, revision=revision)
 
     def _on_end(self, at_ms: float, outcome: Outcome, error: str) -> None:
