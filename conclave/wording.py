@@ -108,8 +108,3 @@ def format_bytes(size_bytes: float) -> str:
 def format_needed(size_bytes: int) -> str:
     """Space that some work needs: `1434 MiB`. It is rounded up, so that freeing it is enough."""
     return f"{-(-size_bytes >> 20)} MiB"
-
-
-def command_for(cluster: str, words: str) -> str:
-    """A command line for a hint. Without the name, it could reach another cluster."""
-    return f"conclave {words}" if cluster == "default" else f"conclave {words} -c {cluster}"

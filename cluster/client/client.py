@@ -41,6 +41,7 @@ from conclave.cluster.directories.known_clusters import (
     expect_down,
     guards_writes,
     known_clusters,
+    named_hint,
     usual_socket,
 )
 from conclave.cluster.model.errors import (
@@ -51,10 +52,12 @@ from conclave.cluster.model.errors import (
     Unreachable,
     WaitTimeout,
 )
+from conclave.cluster.model.hints import Hint, command, then
 from conclave.cluster.model.request_id import current_request_id
 
 if TYPE_CHECKING:
     from conclave.cluster.client.supervisor_process import SupervisorProcess
+    from conclave.cluster.methods.cluster import StoppedCluster
     from conclave.cluster.methods.members import Authenticated
     from conclave.cluster.methods.method import Method, Result
     from conclave.cluster.methods.services import AddedService
@@ -151,6 +154,10 @@ class ClusterClient(DeclaredMethods):
         answer = checked(self._open_get(target, follow=follow))
         yield from map(json.loads, answer.lines())
 
+    def open_events(self) -> HttpAnswer:
+        """Follow the events from now on. The first line of the response is a snapshot."""
+        return checked(self._open_get("/v1/events?since=0&follow=1", follow=True))
+
     def metrics(self) -> str:
         """Prometheus text about the supervisor and all nodes."""
         return checked(self._open_get("/metrics")).body().decode()
@@ -164,10 +171,11 @@ class ClusterClient(DeclaredMethods):
 
     def down(
         self, *, wipe: bool = False, allow_data_loss: bool = False, timeout_ms: int = 10_000
-    ) -> dict[str, Any]:
+    ) -> StoppedCluster:
         """Stop all nodes and the supervisor; returns when its process has ended.
 
-        A paused supervisor is resumed first. One that still does not respond is ended by signals.
+        A paused supervisor is resumed first. One that still does not respond is ended by signals,
+        and then the result names no nodes.
 
         Raises:
             WaitTimeout: the supervisor still runs after the timeout and some grace.
@@ -201,17 +209,17 @@ class ClusterClient(DeclaredMethods):
             end_by_signal(known, until - time.monotonic(), kill=True)
         if wipe:
             remove(self.name)
-        return {}
+        return {"stopped": [], "wiped": wipe}
 
     def _refuse_unchecked_wipe(self, params: Mapping[str, bool]) -> None:
         if params == {"wipe": True} and guards_writes(describe(self.name)):
             raise Conflict(
                 f"cluster {self.name!r} was not deleted, because its supervisor cannot confirm "
                 "that the backups have all writes",
-                hint=f"conclave down -c {self.name}, then conclave down --wipe -c {self.name}",
+                hint=then(command("down"), command("down", wipe=True)).on(self.name),
             )
 
-    def _down_by_command(self, params: Mapping[str, Any], timeout_ms: int) -> dict[str, Any]:
+    def _down_by_command(self, params: Mapping[str, Any], timeout_ms: int) -> StoppedCluster:
         silence_s = min(SILENCE_S, timeout_ms / 1e3 + LATE_S)
         pid = int(self._post("ping", {}, self.timeout_ms, Patience(silence_s))["pid"])
         with self.supervisor_process() as supervisor_process:
@@ -219,7 +227,7 @@ class ClusterClient(DeclaredMethods):
             answer = self.call("down", **params, timeout_ms=timeout_ms)
             # The supervisor answers before it deletes the data, which may be many gigabytes.
             if supervisor_process.wait(until):
-                return answer
+                return cast("StoppedCluster", answer)
         if supervisor_process.pid:
             raise WaitTimeout(
                 f"supervisor {supervisor_process.pid} is still running",
@@ -306,11 +314,11 @@ class ClusterClient(DeclaredMethods):
                 stoppable=method in RESTORES or _is_rolling(params),
             )
         except BadRequest as error:
-            if missing := _missing(method, error):
-                again = f"conclave down -c {self.name}, then conclave up -c {self.name}"
+            if unsupported := _unsupported(method, params, error):
+                restart = named_hint(then(command("down"), command("up")), self.name)
                 raise Outdated(
-                    f"the supervisor of {self.name!r} does not support {missing}",
-                    hint=f"if conclave was upgraded: {again}",
+                    f"the supervisor of {self.name!r} does not support {unsupported}",
+                    hint=Hint("if conclave was upgraded: ", restart),
                     data=error.data,
                 ) from None
             raise
@@ -356,22 +364,26 @@ class ClusterClient(DeclaredMethods):
             raise Unreachable(
                 f"cluster {self.name!r} is running (supervisor {known.pid}), but its sockets are "
                 "missing",
-                hint=f"conclave down -c {self.name}; if it has just been started, try again",
+                hint=Hint(
+                    command("down").on(self.name), "; if it has just been started, try again"
+                ),
                 data={"directory": str(known.directory), "pid": known.pid},
             )
         return known.socket
 
 
-def _missing(method: str, error: BadRequest) -> str:
-    """The command or the parameter that a supervisor has refused as unknown; "" = neither.
+def _unsupported(method: str, params: Mapping[str, Any], error: BadRequest) -> str | None:
+    """The command or the parameter that a supervisor has refused as unknown; None = neither.
 
     This is the only rule for a supervisor that was started before an upgrade. It performs each
     command with its own code, and gets all parameters, so it cannot apply an older default.
     """
     if method not in error.data.get("verbs", [method]):
         return f"the command {method!r}"
-    name = error.message.partition("unknown field `")[2].partition("`")[0]
-    return f"the parameter {name!r} of {method!r}" if name and "parameters" in error.data else ""
+    for name in params:
+        if name not in error.data.get("parameters", params):
+            return f"the parameter {name!r} of {method!r}"
+    return None
 
 
 def _is_rolling(params: Mapping[str, Any]) -> bool:

@@ -21,7 +21,7 @@ from conclave.cluster.model.errors import (
     Degraded,
     OutcomeUnknown,
 )
-from conclave.cluster.model.hints import AS_ROOT, Hint
+from conclave.cluster.model.hints import AS_ROOT, Hint, command
 from conclave.cluster.model.node_choice import endpoints_of, serving_first, without_objected
 from conclave.cluster.settings.tls import files_of
 from conclave.node.client.etcd_client import (
@@ -81,9 +81,9 @@ def failing_to(what: str) -> Iterator[None]:
     except ClientError as error:
         text = f"failed to {what}: {error}"
         if is_unanswered(error):
-            raise Degraded(text, hint="conclave health") from error
+            raise Degraded(text, hint=command("health")) from error
         hints = (hint for end, hint in REFUSALS.items() if str(error).endswith(end))
-        raise ClusterError(text, hint=next(hints, "conclave status")) from error
+        raise ClusterError(text, hint=next(hints, command("status"))) from error
 
 
 def serving_endpoints(status: StatusDocument) -> list[str]:
@@ -99,7 +99,7 @@ def serving_endpoints(status: StatusDocument) -> list[str]:
         node for node in status["nodes"] if node["state"] == "running" and node["role"] != "learner"
     ]
     if not voters:
-        raise Degraded("no node is serving clients", hint="conclave start all")
+        raise Degraded("no node is serving clients", hint=command("start", "all"))
     voters.sort(key=lambda node: node["name"] != status["leader"])
     return serving_first(status, without_objected(status, [node["client"] for node in voters]))
 
@@ -140,4 +140,4 @@ def _to_cluster_error(what: str, error: ClientError, writes: bool) -> ClusterErr
         return OutcomeUnknown(
             f"{text}; it may or may not have been committed", hint="read the key to find out"
         )
-    return Degraded(text, hint="conclave status")
+    return Degraded(text, hint=command("status"))

@@ -32,6 +32,7 @@ from conclave import syscalls
 from conclave.cluster.host.digest_key import digest_key
 from conclave.cluster.host.systemd import child_environment
 from conclave.cluster.model.errors import StartFailed
+from conclave.cluster.model.hints import command
 from conclave.start import python_command
 from conclave.transport.readable import readable
 
@@ -58,7 +59,7 @@ class ForkServer:
         self._starter = os.getpid()
         self._pidfd: int | None = None
         self._channel, remote = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
-        command = python_command("conclave.cluster", "3", str(os.getpid()))
+        arguments = python_command("conclave.cluster", "3", str(os.getpid()))
         actions = (
             (os.POSIX_SPAWN_OPEN, 0, os.devnull, os.O_RDWR, 0),
             (os.POSIX_SPAWN_DUP2, 0, 1),
@@ -67,12 +68,12 @@ class ForkServer:
         )
         try:
             self._first: int | None = os.posix_spawn(
-                sys.executable, command, child_environment(), file_actions=actions
+                sys.executable, arguments, child_environment(), file_actions=actions
             )
         except OSError as error:
             self._channel.close()
             raise StartFailed(
-                f"cannot start the supervisor: {error.strerror}", hint="conclave doctor"
+                f"cannot start the supervisor: {error.strerror}", hint=command("doctor")
             ) from error
         finally:
             remote.close()

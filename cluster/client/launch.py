@@ -15,7 +15,6 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
-from shlex import quote
 from typing import TYPE_CHECKING, Any, cast
 
 from conclave import syscalls
@@ -53,6 +52,7 @@ from conclave.cluster.model.errors import (
     WaitTimeout,
     error_from,
 )
+from conclave.cluster.model.hints import Hint, again, command, either, then
 from conclave.node.kernel import LOOPBACK_FIX, loopback_refusal, refusal
 from conclave.progress import Step, report
 from conclave.transport.readable import readable
@@ -119,7 +119,7 @@ def launch(
             )
         except (StartFailed, WaitTimeout) as error:
             if isinstance(error, WaitTimeout) and os.path.exists(paths.changes):
-                error.hint = f"conclave recover, or {error.hint}"  # see `Survey.leaving`
+                error.advice = either(command("recover"), error.advice)  # see `Survey.leaving`
             raise explained(error) from error
         except Held as error:
             if not _is_own_lock(error, paths):
@@ -147,7 +147,7 @@ def _launch(
     from conclave.cluster.client import fork_server
 
     if refused := refusal():
-        raise StartFailed(refused, hint="conclave doctor")
+        raise StartFailed(refused, hint=command("doctor"))
     if refused := loopback_refusal():
         raise StartFailed(refused, hint=LOOPBACK_FIX)
     reader = _spawn(config, paths, owner, conclave)
@@ -167,7 +167,7 @@ def _launch(
                 return
         raise StartFailed(
             "the supervisor exited before the cluster was ready",
-            hint=f"run the command again, or see {paths.supervisor_log}",
+            hint=either(again(), f"see {paths.supervisor_log}"),
             data={"log": last_lines(paths.supervisor_log, LOG_TAIL_LINES)},
         )
     finally:
@@ -213,12 +213,12 @@ def _check_directory(config: ClusterConfig, paths: ClusterPaths) -> None:
     if paths.data.is_relative_to(HOMELESS):
         raise StartFailed(
             f"user {os.getuid()} has no home directory for the data, and HOME is not set",
-            hint="conclave up --ephemeral, or conclave up --data DIR",
+            hint=either(command("up", ephemeral=True), command("up", data="DIR")),
         )
     if paths.data.resolve().is_relative_to(paths.runtime.parent.resolve()):
         raise Conflict(
             f"{paths.data} is inside the socket directory, which is emptied at each start",
-            hint="choose another directory: conclave up --data DIR",
+            hint=Hint("choose another directory: ", command("up", data="DIR")),
         )
     if not (paths.data / "cluster.json").exists():
         refuse_etcd(paths.data)
@@ -230,7 +230,9 @@ def _check_directory(config: ClusterConfig, paths: ClusterPaths) -> None:
     if paths.data != usual and os.path.exists(usual / "cluster.json"):
         raise Conflict(
             f"cluster {config.name!r} already has its data in {usual}",
-            hint=f"choose another name (-c), or start that cluster: conclave up -c {config.name}",
+            hint=Hint(
+                "choose another name (-c), or start that cluster: ", command("up").on(config.name)
+            ),
         )
     if found := own_paths(paths.data):
         raise Conflict(
@@ -259,7 +261,7 @@ def _already_up(config: ClusterConfig, paths: ClusterPaths, deadline: Deadline) 
     if config.ephemeral and not _is_ephemeral(paths):
         raise Conflict(
             f"cluster {config.name!r} is already running and is not ephemeral",
-            hint="choose another name (-c), or conclave down first",
+            hint=Hint("choose another name (-c), or ", command("down"), " first"),
         )
     stored = load(Path(status["directory"]) / "cluster.json")
     if stored is not None and _is_superseded(config, stored[0], Path(status["directory"])):
@@ -270,11 +272,13 @@ def _already_up(config: ClusterConfig, paths: ClusterPaths, deadline: Deadline) 
     if stored is not None:
         check_beginning(config, stored[0])
         _check_access(config, stored[0])
-    if config.nodes != len(status["nodes"]) and not status.get("operation"):
+    if config.nodes != len(status["nodes"]) and not status["operation"]:
         raise Conflict(
             f"cluster {config.name!r} is running with {len(status['nodes'])} nodes, not "
             f"{config.nodes}",
-            hint="conclave add, or conclave remove; or use another name (-c)",
+            hint=Hint(
+                either(command("add"), command("remove", "NODE")), "; or use another name (-c)"
+            ),
         )
     for reason in status["health"]["reasons"]:
         if reason["code"] == "certificate":  # waiting would not help
@@ -324,13 +328,13 @@ def _is_ephemeral(paths: ClusterPaths) -> bool:
 def _check_access(wanted: ClusterConfig, stored: ClusterConfig) -> None:
     """Check that a running cluster is reached as requested."""
     if wanted.is_connected:
-        raise Conflict(f"another command has just connected {wanted.name!r}", hint="conclave ls")
+        raise Conflict(f"another command has just connected {wanted.name!r}", hint=command("ls"))
     if wanted.tls != stored.tls:
         how = "with TLS" if stored.tls.on else "without TLS"
         raise Conflict(
             f"cluster {stored.name!r} is running {how}, and its TLS settings cannot change while "
             "it runs",
-            hint="conclave down, then run the command again",
+            hint=then(command("down"), again()),
         )
 
 
@@ -390,7 +394,7 @@ def _read_progress(reader: int, deadline: Deadline) -> Iterator[dict[str, Any]]:
             idle = "" if deadline.fixed else f"no progress for {deadline.limit_ms / 1e3:g} s; "
             raise WaitTimeout(
                 f"timed out waiting for the cluster to become ready ({idle}last step: {doing})",
-                hint=f"conclave up --timeout {max(60, 2 * deadline.limit_ms / 1e3):.0f}s",
+                hint=command("up", timeout=f"{max(60, 2 * deadline.limit_ms / 1e3):.0f}s"),
             )
         content = os.read(reader, 65_536)
         if not content:
@@ -447,8 +451,9 @@ def make_data_folder(config: ClusterConfig, paths: ClusterPaths) -> None:
         if not is_trusted(owner) and not paths.config.exists():
             raise Conflict(
                 f"{paths.data} belongs to {user_name(owner)}, who could read the data",
-                hint="use a new subdirectory: conclave up --data "
-                f"{quote(str(paths.data / config.name))}",
+                hint=Hint(
+                    "use a new subdirectory: ", command("up", data=str(paths.data / config.name))
+                ),
                 data={"path": str(paths.data), "owner": owner},
             )
 

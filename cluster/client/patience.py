@@ -13,6 +13,7 @@ from typing import Self
 
 from conclave.cluster.host.places import read_json
 from conclave.cluster.model.errors import WaitTimeout
+from conclave.cluster.model.hints import Hint, command
 
 SILENCE_S = 10.0
 PAUSED_S = 0.4
@@ -89,19 +90,20 @@ def is_paused(pid: int) -> bool:
 
 def unresponsive(path: Path, pid: int, waited_s: float) -> Unresponsive:
     """The error for the supervisor at a socket, with its process and the way out."""
-    name, paused = _cluster_name(path), is_paused(pid)
+    name, paused = cluster_name(path), is_paused(pid)
     subject = f"the supervisor of {name!r} ({f'process {pid}' if pid else 'in another container'})"
     text = f"{subject} did not respond within {waited_s:.0f} s"
-    hint = f"conclave down -c {name} stops the cluster"
+    hint = Hint(command("down").on(name), " stops the cluster")
     if paused:
-        text, hint = f"{subject} is paused", f"kill -CONT {pid} resumes it; {hint}"
+        text, hint = f"{subject} is paused", Hint(f"kill -CONT {pid} resumes it; ", hint)
     elif not pid:
-        hint = "resume or restart that container"
+        hint = Hint("resume or restart that container")
     return Unresponsive(text, hint=hint, data={"pid": pid or None, "paused": paused})
 
 
-def _cluster_name(path: Path) -> str:
-    """A socket is in `sockets` of the data directory, or in a directory of the cluster's name."""
+def cluster_name(path: Path) -> str:
+    """The cluster of a socket, which is in `sockets` of the data directory, or in a directory of
+    the cluster's name."""
     with suppress(OSError, ValueError, KeyError, TypeError):
         return str(read_json(path.parent.parent / "cluster.json")["config"]["name"])
     return path.parent.name

@@ -21,6 +21,7 @@ from conclave.cluster.model.capabilities import capabilities_of
 from conclave.cluster.model.document import StatusDocument, TargetDocument, TlsDocument
 from conclave.cluster.model.errors import Degraded, Unsafe
 from conclave.cluster.model.external import check_may_disturb, only_observed
+from conclave.cluster.model.hints import command
 from conclave.node.client.etcd_client import EtcdClient
 from conclave.node.machine.interval import prefix_end, prefix_range
 from conclave.node.proto import election, lock, rpc
@@ -263,7 +264,7 @@ def client_for(
         status: that of their cluster; None = the user has named the endpoints.
     """
     if status is not None and not endpoints:
-        raise Degraded("no member responds", hint="conclave health")
+        raise Degraded("no member responds", hint=command("health"))
     if status is not None and not capabilities_of(status).maintains:
         return ObservingClient(status["cluster"], endpoints, **options)
     target = None if status is None else status.get("target")

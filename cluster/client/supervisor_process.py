@@ -16,7 +16,8 @@ from pathlib import Path
 from typing import Self
 
 from conclave import syscalls
-from conclave.cluster.directories.known_clusters import KnownCluster, holder
+from conclave.cluster.client.patience import cluster_name
+from conclave.cluster.directories.known_clusters import KnownCluster, holder, start_hint
 from conclave.cluster.host.ownership import listening_pid
 from conclave.cluster.model.errors import Held, NotRunning, WaitTimeout
 from conclave.transport.readable import readable
@@ -43,9 +44,8 @@ class SupervisorProcess:
             try:
                 self._pidfd = syscalls.pidfd_open(self.pid)
             except ProcessLookupError:
-                raise NotRunning(
-                    f"supervisor {self.pid} has just exited", hint="conclave up"
-                ) from None
+                hint = start_hint(cluster_name(path))
+                raise NotRunning(f"supervisor {self.pid} has just exited", hint=hint) from None
 
     def wait(self, until: float) -> bool:
         """Wait for its end until a moment of the monotonic clock; returns whether it has ended."""

@@ -17,8 +17,14 @@ from pathlib import Path
 from shlex import quote
 from typing import Any, BinaryIO
 
-from conclave.cluster.client.patience import SILENCE_S, Countdown, Patience, unresponsive
-from conclave.cluster.directories.known_clusters import holder
+from conclave.cluster.client.patience import (
+    SILENCE_S,
+    Countdown,
+    Patience,
+    cluster_name,
+    unresponsive,
+)
+from conclave.cluster.directories.known_clusters import holder, start_hint
 from conclave.cluster.host.accounts import is_trusted, user_name
 from conclave.cluster.host.ownership import listening_pid, peer_uid
 from conclave.cluster.host.places import SOCKET_PATH_MAX
@@ -76,6 +82,11 @@ class HttpAnswer:
             for chunk in self._chunks():
                 *complete, rest = (rest + chunk).split(b"\n")
                 yield from complete
+
+    def cut(self) -> None:
+        """End `lines` from another thread."""
+        with suppress(OSError):  # it has ended already
+            self._connection.shutdown(socket.SHUT_RDWR)
 
     def __enter__(self) -> HttpAnswer:
         return self
@@ -329,7 +340,7 @@ def _not_running(path: Path, error: Exception) -> NotRunning:
         text = "the supervisor exited without a message, possibly after kill -9"
     else:
         text = f"no supervisor is listening on {path}"
-    return NotRunning(text, hint="conclave up", data={"cause": str(error)})
+    return NotRunning(text, hint=start_hint(cluster_name(path)), data={"cause": str(error)})
 
 
 def request_json(

@@ -29,7 +29,7 @@ from conclave.cluster.host.places import (
 )
 from conclave.cluster.model.capabilities import Capabilities, capabilities_in
 from conclave.cluster.model.errors import Held
-from conclave.cluster.model.hints import command
+from conclave.cluster.model.hints import Hint, command
 
 WIPED = "cluster.wiped"
 """The name of `cluster.json` while the data is being deleted."""
@@ -220,6 +220,23 @@ def is_temporary(known: KnownCluster) -> bool:
     if not re.fullmatch(TEMPORARY_NAME, known.name):
         return bool(_setting(known, "unsafe_no_fsync"))
     return is_ephemeral(known) or ephemeral_directory(known.name) is not None  # it may be starting
+
+
+def start_hint(name: str) -> Hint:
+    """The next command for a cluster that does not run.
+
+    Without stored data, `up` would start a new, empty cluster, which then looks healthy under the
+    name of the one that was meant.
+    """
+    known = describe(name)
+    if _setting(known, "name") != name or is_ephemeral(known):
+        return command("ls")
+    return command("connect" if _setting(known, "target") else "up").on(name)
+
+
+def named_hint(hint: Hint, name: str) -> Hint:
+    """A hint for the cluster of this name. It saves the data of an ephemeral one before `down`."""
+    return hint.on(name, is_ephemeral=ephemeral_directory(name) is not None)
 
 
 def _setting(known: KnownCluster, name: str) -> object:

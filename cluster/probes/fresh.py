@@ -23,6 +23,7 @@ from typing import Final, TypeVar
 
 from conclave.cluster.model.document import FreshAnswer
 from conclave.cluster.model.errors import ClusterError
+from conclave.cluster.model.hints import command
 from conclave.cluster.model.service_settings.settings import VALUE, Check, Fresh
 from conclave.cluster.probes.own_pause import OwnPauses
 from conclave.cluster.probes.prober import ANSWERS_KEPT
@@ -90,7 +91,7 @@ class FreshProbe:
             found = await self._call(lambda etcd: etcd.range(rpc.RangeRequest(key=self._key)))
         except ClientError as error:
             raise ClusterError(
-                f"cannot read {self._fresh.key}: {error}", hint="conclave status"
+                f"cannot read {self._fresh.key}: {error}", hint=command("status")
             ) from error
         for known in found.kvs:
             self._revision = known.mod_revision

@@ -18,6 +18,7 @@ from contextlib import suppress
 from conclave.cluster.host.installation import HINT, OWN
 from conclave.cluster.host.refusal import with_limit
 from conclave.cluster.model.errors import StartFailed
+from conclave.cluster.model.hints import command
 from conclave.cluster.process.child import wait_exit
 from conclave.cluster.process.zygote import EntryPoint, ForkedChild, Zygote
 from conclave.node.faults.service_sockets import state_of
@@ -91,7 +92,7 @@ class Forker:
                 return child
         change = OWN.change()
         text = with_limit(f"cannot fork {name}: {change or reason}")
-        raise StartFailed(text, hint=HINT if change else "conclave doctor")
+        raise StartFailed(text, hint=HINT if change else command("doctor"))
 
     def _timeout_s(self) -> float:
         if state_of(self._zygote.pid or 0) == "T":  # paused

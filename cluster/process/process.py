@@ -30,6 +30,7 @@ from conclave.cluster.model.errors import (
     Stopping,
     WaitTimeout,
 )
+from conclave.cluster.model.hints import Hint, command
 from conclave.cluster.model.request_id import request_id
 from conclave.cluster.model.state import DOWN, LIVE, State, Trigger, after, allowed
 from conclave.cluster.process.child import ChildProcess, suspended
@@ -43,6 +44,7 @@ from conclave.cluster.process.restart_policy import (
     classify,
 )
 from conclave.cluster.process.zygote import ForkedChild
+from conclave.cluster.settings.config import ClusterConfig
 
 START_TIMEOUT_MS = 30_000
 KILL_TIMEOUT_MS = 5_000
@@ -105,9 +107,9 @@ class Process:
         return self.child.pid if self.child is not None else None
 
     @property
-    def next_command(self) -> str:
-        """The command to suggest to the user after the last exit; "" = none is needed."""
-        return f"conclave logs {self.name}"
+    def next_command(self) -> Hint:
+        """The command to suggest to the user after the last exit; empty = none is needed."""
+        return command("logs", self.name)
 
     @property
     def outside(self) -> bool:
@@ -187,6 +189,8 @@ class Processes(ABC, Generic[P]):
     """The first word of their events: "node" or "service"."""
     ready_word: ClassVar[str]
     """The second word of the event for a process that has become ready."""
+    config: ClusterConfig
+    """The cluster's settings. The constructor of a subclass sets them."""
 
     def __init__(self, events: EventLog) -> None:
         self.events = events
@@ -271,7 +275,7 @@ class Processes(ABC, Generic[P]):
     def check_not_stopping(self) -> None:
         """Raise `Stopping` if the cluster is being stopped."""
         if self.closing:
-            raise Stopping("the cluster is being stopped", hint="conclave up")
+            raise Stopping("the cluster is being stopped", hint=command("up"))
 
     async def start(self, process: P) -> None:
         """Fork a process; returns when it has a pid, before it is ready.
@@ -292,7 +296,7 @@ class Processes(ABC, Generic[P]):
             )
         self.check_not_stopping()
         if process.removed:
-            raise NoSuchNode(f"{process.name} has been removed", hint="conclave status")
+            raise NoSuchNode(f"{process.name} has been removed", hint=command("status"))
         if process.live:
             return
         # Change the state at once: a task would begin after other commands have read it.
@@ -563,7 +567,8 @@ class Processes(ABC, Generic[P]):
                 self._schedule(process, after_ms, self._start_again)
             case GiveUp(reason):
                 process.move(Trigger.GIVE_UP)
-                self.tell(process, "failed", reason=reason, hint=process.next_command)
+                hint = str(Hint(process.next_command).on(self.config.name))
+                self.tell(process, "failed", reason=reason, hint=hint)
             case StayDown():
                 return
 

@@ -26,6 +26,7 @@ from conclave.cluster.directories.removal import node_files
 from conclave.cluster.host.ownership import inner_folder
 from conclave.cluster.host.places import is_mount_point, read_json, write_json
 from conclave.cluster.model.errors import Conflict
+from conclave.cluster.model.hints import Hint, command
 from conclave.cluster.model.names import NODE_NAME
 from conclave.cluster.model.quorum import quorum_of
 from conclave.cluster.settings.config import ClusterPaths, Identity
@@ -79,15 +80,14 @@ def create(place: Path, cluster_id: int) -> None:
     sync_path(place.parent.parent)
 
 
-def restore_command(source: Path | str, cluster: str) -> str:
-    """The restore that follows a loss of data. It names even `default`, which may be stopped."""
-    return f"conclave snapshot restore {quote(str(source))} -c {cluster}"
+def restore_command(source: Path | str, cluster: str) -> Hint:
+    """The restore that follows a loss of data."""
+    return command("snapshot.restore", str(source)).on(cluster)
 
 
-def undo_command(place: Path, cluster: str, *, disables_auth: bool) -> str:
+def undo_command(place: Path, cluster: str, *, disables_auth: bool) -> Hint:
     """The command that brings the data back. It sets the newer data aside in turn."""
-    option = " --disable-auth" if disables_auth else ""
-    return f"conclave snapshot restore {quote(str(place))} -c {cluster}{option} --yes"
+    return command("snapshot.restore", str(place), disable_auth=disables_auth, yes=True).on(cluster)
 
 
 def cluster_id_of(place: Path) -> int:

@@ -26,9 +26,11 @@ from zlib import crc32
 
 from conclave.cluster.host.places import read_json, write_json
 from conclave.cluster.model.errors import Conflict, PortHeld
+from conclave.cluster.model.hints import Hint, command, either
 from conclave.cluster.settings.config import ANY_PORTS
 from conclave.transport.tcp_socket import ANY_ADDRESS, tcp_socket
 
+OTHER_PORTS = Hint("use other ports: ", command("up", ports="BASE"))
 BASES = (2379, 22379, 32379, 12379)
 """Ports of nodes 1 to 4. Later nodes have the same ports plus 100, 200, …"""
 BLOCKS_MAX = 40
@@ -80,7 +82,7 @@ class Reservation:
                 continue
             self.ports.append(port)
             return port
-        raise Conflict(f"no free port for another node on {self.host}", hint="conclave doctor")
+        raise Conflict(f"no free port for another node on {self.host}", hint=command("doctor"))
 
     def close(self) -> None:
         """Release the ports."""
@@ -204,7 +206,7 @@ def reserve_block(host: str, nodes: int, floor: int, addresses: Addresses = ()) 
         with suppress(_PortTaken):
             return _reserve(host, ports, addresses)
     raise Conflict(
-        f"cannot find {nodes} free ports below {floor} on {host}", hint="conclave up --ports BASE"
+        f"cannot find {nodes} free ports below {floor} on {host}", hint=command("up", ports="BASE")
     )
 
 
@@ -262,7 +264,7 @@ def choose(
         if kept is not None and not set(asked).isdisjoint(recall(kept) or ()):
             raise Conflict(
                 f"the nodes already use a port from {base} to {asked[-1]} for peer traffic",
-                hint="use other ports: conclave up --ports BASE",
+                hint=OTHER_PORTS,
             )
         held = reserve(host, list(asked), addresses)
     elif base != ANY_PORTS and (ports := recall(path)) is not None:
@@ -291,7 +293,7 @@ def choose_peer_ports(path: Path, clients: Reservation) -> Reservation:
                 held = _reserve(clients.host, beside)
                 remember(path, held.ports)
                 return held
-    raise Conflict(f"no free peer ports near {clients.ports[0]}", hint="conclave up --ports BASE")
+    raise Conflict(f"no free peer ports near {clients.ports[0]}", hint=command("up", ports="BASE"))
 
 
 def _candidates(nodes: int, floor: int) -> Iterator[list[int]]:
@@ -357,6 +359,4 @@ def _describe_holder(host: str, port: int) -> PortHeld:
             data |= {"pid": connection.pid, "program": program}
             text += f" by pid {connection.pid} ({program})"
             break
-    return PortHeld(
-        text, hint="stop that program, or use other ports: conclave up --ports BASE", data=data
-    )
+    return PortHeld(text, hint=either("stop that program", OTHER_PORTS), data=data)

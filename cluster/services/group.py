@@ -24,6 +24,7 @@ from typing import TYPE_CHECKING, Any, cast
 from conclave.cluster.host.event import EventLog
 from conclave.cluster.model.document import ProbeAnswer, PromisesDocument, ServiceDocument
 from conclave.cluster.model.errors import ClusterError, NoSuchNode
+from conclave.cluster.model.hints import Hint, command, then
 from conclave.cluster.model.service_settings.settings import (
     NO_PLACES,
     REPLICA,
@@ -119,13 +120,18 @@ class Group:
         if role and self.settings.leads is None:
             raise NoSuchNode(
                 f"service {self.name} has no 'leads' check, so its leader is unknown",
-                hint=f"conclave service rm {self.name}, then conclave service add … --leads CHECK",
+                hint=then(
+                    command("service.rm", self.name),
+                    Hint(
+                        command("service.add", self.name, leads="CHECK"), " with its other options"
+                    ),
+                ),
             )
         leaders = self.leaders
         if role == "leader" and not leaders:
             raise NoSuchNode(
                 f"{self.name} currently has no leader",
-                hint=f"conclave wait service {self.name}.leader=running",
+                hint=command("wait", "service", f"{self.name}.leader=running"),
             )
         if role == "followers":
             return [name for name in self.names if name not in leaders]

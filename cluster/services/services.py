@@ -35,6 +35,7 @@ from conclave.cluster.model.errors import (
     StartFailed,
     WaitTimeout,
 )
+from conclave.cluster.model.hints import Hint, command, then
 from conclave.cluster.model.names import NAME
 from conclave.cluster.model.service_settings.settings import (
     ROLES,
@@ -121,6 +122,7 @@ class Services(Processes[Service]):
         taps: Taps,
     ) -> None:
         super().__init__(events)
+        self.config = taps.config
         self._folder = folder
         self._host = host
         self._faults = faults
@@ -322,13 +324,13 @@ class Services(Processes[Service]):
         name, known = settings.name, {*self._rows, *self.groups}
         own = () if settings.group else settings.replica_names
         for taken in sorted(known & {name, *own}):
-            raise Conflict(f"service {taken} already exists", hint=f"conclave service rm {taken}")
+            raise Conflict(f"service {taken} already exists", hint=command("service.rm", taken))
         if max(len(self._rows) + len(own), len(self.groups) + 1) > SERVICES_MAX:
             raise Conflict(f"a cluster can have at most {SERVICES_MAX} services")
         for unknown in sorted({*settings.depends_on} - known | {*settings.group} - {*self._rows}):
             raise BadRequest(
                 f"service {name} depends on {unknown}, which does not exist",
-                hint="conclave service ls",
+                hint=command("service.ls"),
             )
 
     async def remove(self, group: Group) -> None:
@@ -401,7 +403,7 @@ class Services(Processes[Service]):
             await self.taps.open(service.name, for_containers=service.outside, tls=own)
         except ClusterError as error:
             text = f"cannot start {service.name}: {error.message}"
-            raise StartFailed(text, hint=error.hint) from error
+            raise StartFailed(text, hint=error.advice) from error
 
     async def _fork_attendant(self, service: Service, log: Path) -> ForkedChild:
         environment = self.environment(service)
@@ -506,8 +508,8 @@ class Services(Processes[Service]):
             timeout_s = process.settings.ready_timeout_ms / 1e3
             raise WaitTimeout(
                 f"service {name} was not ready within {timeout_s:g} s: {process.unready}",
-                hint="check its address, or increase the timeout: conclave service add "
-                "--ready-timeout, `ready-timeout` in conclave.toml, or `timeout` under `ready` "
+                hint="check its address, or increase the timeout: `conclave service add "
+                "--ready-timeout`, `ready-timeout` in conclave.toml, or `timeout` under `ready` "
                 "in a drill file",
                 data={"log": self._log_end(process)},
             ) from None
@@ -516,12 +518,15 @@ class Services(Processes[Service]):
             reason = process.exit_message or "stopped"
             if process.exit:
                 reason = exit_reason(process.exit)
-            hint = f"conclave logs {name}" if log else "check its command and directory"
+            if process.outside:
+                hint = then("start its container", command("start", name))
+            elif log:
+                hint = command("logs", name)
+            else:
+                hint = Hint("check its command and directory")
             raise StartFailed(
                 f"service {name} exited before it was ready: {reason}",
-                hint=f"start its container, then conclave start {name}"
-                if process.outside
-                else hint,
+                hint=hint,
                 data={"log": log},
             ) from error
 

@@ -12,6 +12,7 @@ from typing import Final
 from conclave.atomic_file import replacing
 from conclave.cluster.host.ownership import read_own
 from conclave.cluster.model.errors import Conflict
+from conclave.cluster.model.hints import command
 from conclave.cluster.model.trace import APISERVER
 from conclave.cluster.settings.variables import KUBE_FOLDER, PROGRAMS_KUBECONFIG
 from conclave.cluster.traffic.plan import Member, PlaneTls
@@ -64,6 +65,6 @@ class ControlPlane:
                 entry["cluster"]["server"] = f"https://{HOST}:{port}"
         except (LookupError, TypeError, ValueError) as error:
             text = f"{self._kubeconfig} is not a valid kubeconfig"
-            raise Conflict(text, hint=f"conclave restart {APISERVER}") from error
+            raise Conflict(text, hint=command("restart", APISERVER)) from error
         with replacing(path, sync=False) as file:
             file.write(format_kubeconfig(document))

@@ -30,6 +30,7 @@ from conclave.cluster.host.places import write_json
 from conclave.cluster.host.trace_file import trace_path
 from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.model.errors import BadRequest, ClusterError, Conflict, PortHeld
+from conclave.cluster.model.hints import command, then
 from conclave.cluster.model.names import NAME
 from conclave.cluster.model.point import Trap
 from conclave.cluster.model.state import State
@@ -110,6 +111,8 @@ class Taps:
         """The proxy has the cluster's certificate. For a target it has its own, and demands one
         from each client, so that other users of this machine cannot borrow the operator's."""
         self._supervisor = supervisor
+        self.config = supervisor.config
+        """The cluster's settings when its supervisor started."""
         self._engine = engine
         self._data = paths.for_members().data
         self._plane = ControlPlane(self._data)
@@ -182,7 +185,7 @@ class Taps:
             if for_containers:
                 self._store()
         except OSError as error:
-            raise ClusterError(f"cannot trace {name}: {error}", hint="conclave doctor") from error
+            raise ClusterError(f"cannot trace {name}: {error}", hint=command("doctor")) from error
         await self.proxy.apply()
 
     async def close(self, name: str, *, also_for_containers: bool) -> None:
@@ -262,7 +265,7 @@ class Taps:
         if for_containers and not self._reach.addresses:
             raise Conflict(
                 "cannot trace a container: this cluster is not reachable from containers",
-                hint="conclave down, then conclave up --listen containers",
+                hint=then(command("down"), command("up", listen="containers")),
             )
         if len(msgspec.msgpack.encode(self._plan())) > PLAN_BYTES_MAX:
             raise Conflict(f"too many traced services: {len(self._taps)}")

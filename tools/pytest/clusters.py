@@ -169,10 +169,10 @@ def evidence(cluster: Cluster) -> list[tuple[str, str]]:
     except ClusterError as error:
         status = printable(error.message)
     sections = [
-        (f"conclave status of {name}", status),
-        (f"conclave events of {name}", "\n".join(map(event_line, last_events(directory)))),
+        (f"`conclave status` of {name}", status),
+        (f"`conclave events` of {name}", "\n".join(map(event_line, last_events(directory)))),
         (
-            f"conclave logs of {name}",
+            f"`conclave logs` of {name}",
             "\n".join(f"{line.node} {log_text(line.text)}" for line in lines),
         ),
     ]

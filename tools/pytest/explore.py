@@ -257,7 +257,7 @@ def require_pass(report: SearchReport) -> None:
         or any(row.note or row.panics for row in report.runs)
     ):
         lines = *stuck_lines(report.stuck, whole=True), *summary_lines(report, whole=False)
-        text = "\n".join(["conclave explore has passed, with warnings:", *lines])
+        text = "\n".join(["`conclave explore` has passed, with warnings:", *lines])
         warnings.warn(text, pytest.PytestWarning, stacklevel=3)  # the line of the test
 
 

@@ -90,3 +90,22 @@ def test_command_that_an_earlier_version_lacks_is_refused_with_a_hint(
         ClusterClient("demo", socket=Path("/nowhere")).restore("before")
 
     assert "conclave down -c demo" in refused.value.hint
+
+
+@pytest.mark.parametrize(
+    ("known", "text"),
+    [
+        (["name"], "does not support the parameter 'disable_auth' of 'restore'"),
+        (["name", "disable_auth"], "in other words"),
+    ],
+)
+def test_unknown_parameter_is_found_in_the_data_of_the_refusal(
+    monkeypatch: pytest.MonkeyPatch, known: list[str], text: str
+) -> None:
+    def refuse(*_: object, **__: object) -> None:
+        raise BadRequest("in other words", data={"parameters": known})
+
+    monkeypatch.setattr(client, "request_json", refuse)
+
+    with pytest.raises(BadRequest, match=text):
+        ClusterClient("demo", socket=Path("/nowhere")).call("restore", name="a", disable_auth=True)

@@ -28,7 +28,7 @@ def create(directory, **settings):
 
 
 def hint_for(number, path):
-    return explain(OSError(number, os.strerror(number), str(path)), path)[1]
+    return str(explain(OSError(number, os.strerror(number), str(path)), path)[1])
 
 
 @NUMBERS
@@ -44,7 +44,8 @@ def test_other_disk_gets_the_data(tmp_path, number, folder, target):
 
     assert hint.startswith(("mount -o remount,rw /", "free "))
     assert down == "conclave down -c shop"
-    assert (tmp_path / up.removeprefix("conclave up -c shop --data ") / "n1/db").is_dir()
+    data = up.removeprefix("conclave up --data ").removesuffix(" -c shop")
+    assert (tmp_path / data / "n1/db").is_dir()
     assert not (describe("shop").directory / "cluster.json").exists()  # it would be outdated
 
 
@@ -76,6 +77,6 @@ def test_doctor_takes_the_data_along_from_a_low_or_slow_disk(tmp_path, monkeypat
 
     room, sync = machine_check.check_disk(directory)
 
-    assert f"cp -ai {directory}/. DIR" in room.fix
-    assert f"cp -ai {directory}/. DIR" in sync.fix
-    assert machine_check.check_disk(tmp_path / "new")[0].fix == "conclave up --data DIR"
+    assert f"cp -ai {directory}/. DIR" in str(room.fix)
+    assert f"cp -ai {directory}/. DIR" in str(sync.fix)
+    assert str(machine_check.check_disk(tmp_path / "new")[0].fix) == "conclave up --data DIR"

@@ -10,6 +10,7 @@ import pytest
 
 from conclave.cluster.host.ownership import read_own
 from conclave.cluster.host.refusal import explain, variable_of
+from conclave.cluster.model.hints import Hint
 
 USER = 4242
 
@@ -23,7 +24,8 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 
 def denied(path: Path) -> tuple[str, str]:
-    return explain(PermissionError(errno.EACCES, "Permission denied", str(path)), path)
+    cause, hint = explain(PermissionError(errno.EACCES, "Permission denied", str(path)), path)
+    return cause, str(hint)
 
 
 @pytest.fixture
@@ -80,7 +82,7 @@ def test_link_in_the_place_of_a_file_is_named(home: Path) -> None:
     with pytest.raises(OSError, match="symbolic links") as refusal:
         read_own(home / "link")
 
-    assert explain(refusal.value, home)[1] == f"rm {home}/link"
+    assert explain(refusal.value, home)[1] == Hint(f"rm {home}/link")
 
 
 def test_file_in_the_place_of_a_folder_is_named(
@@ -94,7 +96,7 @@ def test_file_in_the_place_of_a_folder_is_named(
 
     assert explain(refusal.value, home) == (
         f"{home}/file is a file, not a directory",
-        "export XDG_RUNTIME_DIR=DIR",
+        Hint("export XDG_RUNTIME_DIR=DIR"),
     )
 
 
@@ -118,4 +120,4 @@ def test_link_to_a_disk_that_is_not_mounted_is_named(home: Path) -> None:
 def test_read_only_place_is_avoided_by_its_variable(path: str, variable: str) -> None:
     assert variable_of(Path(path)) == variable
     _, hint = explain(OSError(errno.EROFS, "Read-only file system", path), Path(path))
-    assert hint == f"export {variable}=DIR"
+    assert str(hint) == f"export {variable}=DIR"

@@ -12,9 +12,10 @@ from conclave.cluster.supervisor.exit_cause import cause_of
 def test_error_of_the_disk_leads_to_its_repair_and_a_start(number):
     status = exit_code_after(OSError(number, "", "n2/log"))
 
-    assert cause_of(status, "n2").hint == "free space or repair the disk, then conclave start n2"
+    hint = cause_of(status, "n2").hint
+    assert str(hint) == "free space or repair the disk, then conclave start n2"
 
 
 @pytest.mark.parametrize("error", [OSError(errno.EMFILE, ""), ValueError()])
 def test_other_error_leads_to_the_log(error):
-    assert cause_of(exit_code_after(error), "n2").hint.endswith("conclave logs n2")
+    assert str(cause_of(exit_code_after(error), "n2").hint).endswith("conclave logs n2")

@@ -170,5 +170,5 @@ def test_finding_fails_its_test_and_a_correct_run_passes(tmp_path):
         "only='crash at app put bank/a'",
     ):
         assert text in finding.findtext("failure")
-    assert "conclave status of" not in output
+    assert "`conclave status` of" not in output
     assert list(tmp_path.glob("conclave-explore-*")) == []

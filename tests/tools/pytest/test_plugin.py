@@ -145,9 +145,9 @@ def test_failure_shows_how_the_cluster_stands(start: Start) -> None:
     seen = output_of(run)
 
     assert "1 failed" in seen
-    assert "EXITED(SIGKILL)" in seen.partition("conclave status of")[2]
-    assert "leader.lost" in seen.partition("conclave events of")[2]
-    assert "serving pid=" in seen.partition("conclave logs of")[2]
+    assert "EXITED(SIGKILL)" in seen.partition("`conclave status` of")[2]
+    assert "leader.lost" in seen.partition("`conclave events` of")[2]
+    assert "serving pid=" in seen.partition("`conclave logs` of")[2]
 
 
 def test_failure_shows_what_services_wrote(start: Start) -> None:
@@ -186,7 +186,7 @@ def test_failure_shows_clusters_of_own_fixtures(start: Start) -> None:
     seen = output_of(run)
 
     assert "1 failed, 1 error" in seen
-    assert seen.count("conclave status of") == 2
+    assert seen.count("`conclave status` of") == 2
 
 
 @pytest.mark.long

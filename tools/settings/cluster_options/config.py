@@ -11,6 +11,7 @@ import click
 from conclave.cluster.client.launch import with_absolute_directory
 from conclave.cluster.client.stored import stored_cluster
 from conclave.cluster.model.errors import BadRequest
+from conclave.cluster.model.hints import command
 from conclave.cluster.model.moment import pinned
 from conclave.cluster.model.state import RestartPolicy
 from conclave.cluster.settings.config import (
@@ -225,7 +226,7 @@ def config_from(name: str, arguments: list[str]) -> ClusterConfig:
     try:
         return cluster_config(name, parser.make_context("up", arguments).params)
     except click.UsageError as error:
-        raise BadRequest(error.format_message(), hint="conclave up --help") from error
+        raise BadRequest(error.format_message(), hint=command("up", help=True)) from error
 
 
 def cluster_config(
