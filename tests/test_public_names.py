@@ -11,6 +11,7 @@ import pytest
 
 import conclave
 from conclave.tools.api.async_kv import AsyncKeyValues
+from conclave.tools.api.events import EventStream
 from conclave.tools.api.handle import Fault, NodeHandle
 from conclave.tools.api.kube import KubeControlPlane
 from conclave.tools.api.kv import KeyValues
@@ -24,7 +25,7 @@ PROMISED = Path(__file__).with_name("public_names.txt").read_text().splitlines()
 RETURNED = {
     kind.__name__: kind
     for kind in (
-        *(AsyncKeyValues, Fault, KeyValues, KubeControlPlane, Load, NodeHandle),
+        *(AsyncKeyValues, EventStream, Fault, KeyValues, KubeControlPlane, Load, NodeHandle),
         *(PytestCluster, PytestKube, ServiceHandle, Watcher),
     )
 }

@@ -23,11 +23,11 @@ from collections.abc import Callable, Coroutine, Sequence
 from functools import partial, wraps
 from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Self, TypeVar
 
-from conclave.cluster.model.document import TlsDocument
+from conclave.cluster.model.document import Event, TlsDocument
 from conclave.tools.api.cluster import Cluster
-from conclave.tools.api.handle import Fault, NodeHandle
+from conclave.tools.api.handle import TIMEOUT_S, Duration, Fault, NodeHandle
 from conclave.tools.api.service_handle import ServiceHandle
-from conclave.tools.api.threads import AsyncResource, in_thread
+from conclave.tools.api.threads import AsyncResource, AsyncStreamResource, in_thread
 
 if TYPE_CHECKING:
     from conclave.tools.api.async_kv import AsyncKeyValues
@@ -108,6 +108,13 @@ class AsyncCluster:
         return AsyncResource(
             lambda: self.blocking.service(name, run, **settings), ServiceHandle.close
         )
+
+    def follow_events(
+        self, since: int | None = None, *, timeout: Duration | None = TIMEOUT_S
+    ) -> AsyncStreamResource[Event]:
+        """Follow the events, like `Cluster.follow_events`, from the moment when the result is
+        entered, awaited or iterated."""
+        return AsyncStreamResource(partial(self.blocking.follow_events, since, timeout=timeout))
 
     def _leave(self) -> None:
         self.blocking.__exit__(None, None, None)

@@ -10,50 +10,16 @@ A module of its own, because loading the messages of etcd's API takes time.
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Callable, Coroutine
-from concurrent.futures import Future
 from functools import partial, wraps
-from typing import Any, Concatenate, ParamSpec, Self, TypeVar
+from typing import Any, Concatenate, ParamSpec, TypeVar
 
 from conclave.tools.api.kv import KeyValues
-from conclave.tools.api.threads import AsyncResource, in_thread, start_thread
+from conclave.tools.api.threads import AsyncStreamResource, in_thread
 from conclave.tools.api.watcher import Change, Watcher
 
 P = ParamSpec("P")
 R = TypeVar("R")
-
-
-class AsyncWatcher:
-    """An asynchronous iterator of changes. It ends after `close`, or with its `async with`
-    block."""
-
-    def __init__(self, blocking: Watcher) -> None:
-        self.blocking = blocking
-        self._next: Future[Change | None] | None = None
-        """The next change. It stays here if the task that waits for it is cancelled."""
-
-    def __aiter__(self) -> Self:
-        return self
-
-    async def __anext__(self) -> Change:
-        """The next change.
-
-        Raises:
-            StopAsyncIteration: the watcher is closed.
-            WaitTimeout, Conflict: as `Watcher`.
-        """
-        coming = self._next = self._next or start_thread(lambda: next(self.blocking, None))
-        await asyncio.wait([asyncio.wrap_future(coming)])
-        self._next = None
-        change = coming.result()
-        if change is None:
-            raise StopAsyncIteration
-        return change
-
-    async def close(self) -> None:
-        """End the iteration."""
-        await in_thread(self.blocking.close)
 
 
 def _coroutine(
@@ -68,17 +34,14 @@ def _coroutine(
 
 def _watch(
     method: Callable[Concatenate[KeyValues, P], Watcher],
-) -> Callable[Concatenate[AsyncKeyValues, P], AsyncResource[AsyncWatcher]]:
+) -> Callable[Concatenate[AsyncKeyValues, P], AsyncStreamResource[Change]]:
     """Changes are seen from the moment when the result is entered or awaited."""
 
     @wraps(method)
     def act(
         kv: AsyncKeyValues, /, *args: P.args, **kwargs: P.kwargs
-    ) -> AsyncResource[AsyncWatcher]:
-        return AsyncResource(
-            lambda: AsyncWatcher(method(kv.blocking, *args, **kwargs)),
-            lambda watcher: watcher.blocking.close(),
-        )
+    ) -> AsyncStreamResource[Change]:
+        return AsyncStreamResource(partial(method, kv.blocking, *args, **kwargs))
 
     return act
 

@@ -66,7 +66,9 @@ from conclave.cluster.model.repair import AutoRepairDocument, RepairDocument
 from conclave.cluster.model.restored_keys import RestoredKeys
 from conclave.cluster.settings.engine_defaults import default_config
 from conclave.cluster.settings.variables import program_variables
+from conclave.tools.api.boundary import hints_on, names_cluster
 from conclave.tools.api.diagnostics import with_diagnostics
+from conclave.tools.api.events import EventStream
 from conclave.tools.api.handle import (
     TIMEOUT_S,
     Duration,
@@ -92,6 +94,7 @@ NUMBERS = count(1)
 T = TypeVar("T")
 
 
+@names_cluster(lambda self: self.client.name)
 class Cluster(Nodes):
     """A running cluster. Exiting its `with` block stops the cluster if this object started it."""
 
@@ -103,7 +106,8 @@ class Cluster(Nodes):
             NotRunning: the cluster is not running.
         """
         super().__init__(_client_of(name))
-        self.client.ping()
+        with hints_on(self.client.name):
+            self.client.ping()
         self._owned = False
 
     @classmethod
@@ -134,25 +138,10 @@ class Cluster(Nodes):
         if name is None:
             own = f"python-{os.getpid()}-{next(NUMBERS)}"
             name = own if settings.get("ephemeral") else "default"
-        if settings.get("ephemeral"):
-            settings.setdefault("unsafe_no_fsync", True)
-        if isinstance(settings.get("seed_at"), str):
-            settings["seed_at"] = pinned(settings["seed_at"])
-        engine, leader_loss = settings.get("engine", "conclave"), settings.get("leader_loss")
-        usual = default_config(name, engine, leader_loss)
-        if nodes is None:
-            ephemeral = bool(settings.get("ephemeral"))
-            nodes = usual_size(name, settings.get("directory", ""), ephemeral=ephemeral)
-        config = replace(usual, nodes=nodes, **settings)
-        if source := config.seed_path:
-            location = source if is_s3(source) else os.path.abspath(source)
-            flush_changes_into(location, times=config.seed_at is not None)
-        owner = os.getpid() if config.ephemeral else None
-        timeout_s = None if ready_timeout is None else seconds(ready_timeout)
-        steps = launch(config, timeout_s=timeout_s, owner=owner, conclave=conclave_command())
-        phases = [step["phase"] for step in steps]
+        with hints_on(name):
+            has_started = _start(name, nodes, ready_timeout, settings)
         cluster = cls(name)
-        cluster._owned = phases[-1] == "ready"
+        cluster._owned = has_started
         return cluster
 
     def __enter__(self) -> Self:
@@ -350,6 +339,22 @@ class Cluster(Nodes):
     def events(self, since: int = 0) -> list[Event]:
         """The events with a sequence number greater than `since`."""
         return list(self.client.events(since=since))
+
+    def follow_events(
+        self, since: int | None = None, *, timeout: Duration | None = TIMEOUT_S
+    ) -> EventStream:
+        """Iterate over the events from this call on, or over those after the `seq` in `since`,
+        until the supervisor exits.
+
+        Args:
+            since: 0 = begin with the oldest event that `events` returns.
+            timeout: for each event; None = no limit. The iteration can go on after a `WaitTimeout`.
+
+        Raises:
+            Conflict: the supervisor does not have the events after `since`. It keeps the last
+                10,000 of its own run.
+        """
+        return EventStream(self.client, since, None if timeout is None else seconds(timeout))
 
     def leadership(self) -> LeaderDocument:
         """The leader's name, term, endpoint and time of election, after a majority has confirmed
@@ -884,6 +889,30 @@ class Cluster(Nodes):
         return self
 
 
+def _start(
+    name: str, nodes: int | None, ready_timeout: Duration | None, settings: dict[str, Any]
+) -> bool:
+    """Launch a cluster as `Cluster.up`; False = it was running already."""
+    if settings.get("ephemeral"):
+        settings.setdefault("unsafe_no_fsync", True)
+    if isinstance(settings.get("seed_at"), str):
+        settings["seed_at"] = pinned(settings["seed_at"])
+    engine, leader_loss = settings.get("engine", "conclave"), settings.get("leader_loss")
+    usual = default_config(name, engine, leader_loss)
+    if nodes is None:
+        ephemeral = bool(settings.get("ephemeral"))
+        nodes = usual_size(name, settings.get("directory", ""), ephemeral=ephemeral)
+    config = replace(usual, nodes=nodes, **settings)
+    if source := config.seed_path:
+        location = source if is_s3(source) else os.path.abspath(source)
+        flush_changes_into(location, times=config.seed_at is not None)
+    owner = os.getpid() if config.ephemeral else None
+    timeout_s = None if ready_timeout is None else seconds(ready_timeout)
+    steps = launch(config, timeout_s=timeout_s, owner=owner, conclave=conclave_command())
+    phases = [step["phase"] for step in steps]
+    return phases[-1] == "ready"
+
+
 def _backup(path: str | os.PathLike[str]) -> str:
     is_latest = path == LATEST and not os.path.lexists(path)
     return str(path) if is_latest or is_s3(path) else _absolute(path)
@@ -934,7 +963,9 @@ def recover(name: str | None = None, *, dry_run: bool = False) -> Recovery:
         Conflict: other commands bring the quorum back; the hint names them.
         Degraded: no node has readable data.
     """
-    return Operations(_client_of(name), conclave_command()).recover(dry_run=dry_run)
+    client = _client_of(name)
+    with hints_on(client.name):
+        return Operations(client, conclave_command()).recover(dry_run=dry_run)
 
 
 def _client_of(name: str | None) -> ClusterClient:

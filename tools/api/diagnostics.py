@@ -26,7 +26,7 @@ def with_diagnostics(client: ClusterClient) -> Iterator[None]:
     try:
         yield
     except Unresponsive as error:
-        error.add_note(f"try: {error.hint}")
+        error.add_note(f"try: {error.advice.on(client.name)}")
         raise
     except WaitTimeout as error:
         with suppress(ClusterError):  # the supervisor has ended too

@@ -27,6 +27,7 @@ from conclave.cluster.model.document import (
 )
 from conclave.cluster.model.errors import NoSuchNode, NotRunning, WaitTimeout
 from conclave.duration import go_duration
+from conclave.tools.api.boundary import hints_on, names_cluster
 from conclave.tools.api.diagnostics import with_diagnostics
 
 P = ParamSpec("P")
@@ -95,12 +96,19 @@ class Fault:
 def fault_of(client: ClusterClient, changed: FaultsChanged) -> Fault:
     """A handle for the faults that a command injected."""
     ids = [fault["id"] for fault in changed["faults"]]
-    return Fault(lambda: client.heal(faults=ids) if ids else None, ids)
+
+    @hints_on(client.name)
+    def heal() -> None:
+        if ids:
+            client.heal(faults=ids)
+
+    return Fault(heal, ids)
 
 
 H = TypeVar("H", bound="ProcessHandle")
 
 
+@names_cluster(lambda self: self.client.name)
 class Nodes:
     """Commands for nodes. The supervisor resolves the selector when the command acts."""
 
@@ -173,6 +181,7 @@ class Nodes:
         """Pause nodes and return a `Fault`. Healing it resumes the nodes that this call paused."""
         done = self.client.pause([nodes], for_ms=maybe_milliseconds(for_))["done"]
 
+        @hints_on(self.client.name)
         def resume() -> None:
             for name in done:
                 with suppress(NoSuchNode):  # the node was removed in the meantime
@@ -299,6 +308,7 @@ class ProcessHandle:
     slow = _single_node_method(Nodes.slow)
 
 
+@names_cluster(lambda self: self.client.name)
 class NodeHandle(ProcessHandle):
     """A reference to one node by name. It holds no state."""
 

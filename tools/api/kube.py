@@ -30,12 +30,14 @@ from conclave.cluster.model.errors import (
     StartFailed,
     WaitTimeout,
 )
+from conclave.cluster.model.hints import command
 from conclave.cluster.settings.variables import (
     PROGRAMS_KUBECONFIG,
     program_variables,
     without_other_kubernetes,
 )
 from conclave.duration import parse_duration
+from conclave.tools.api.boundary import names_cluster
 from conclave.tools.api.handle import Duration, Nodes, seconds
 from conclave.tools.api.kube_objects import Objects
 from conclave.tools.api.kube_restore import Restorer
@@ -56,6 +58,7 @@ NOT_READY: Final = b"node.kubernetes.io/not-ready"
 SETTLED_S: Final = 120.0
 
 
+@names_cluster(lambda self: self.cluster.client.name)
 class KubeControlPlane(Generic[C]):
     """A running control plane. Exiting its `with` block stops it."""
 
@@ -162,7 +165,9 @@ class KubeControlPlane(Generic[C]):
         deadline = time.monotonic() + SETTLED_S
         while waits := self._waits_for():
             if time.monotonic() > deadline:
-                raise WaitTimeout(f"timed out waiting for {waits}", hint="conclave logs apiserver")
+                raise WaitTimeout(
+                    f"timed out waiting for {waits}", hint=command("logs", APISERVER.name)
+                )
             time.sleep(0.1)
 
     def _waits_for(self) -> str:
@@ -232,6 +237,6 @@ def start_parts(
         raise
     except ClusterError as error:
         said = "\n".join([error.message, *map(str, error.data.get("log", ()))])
-        raise StartFailed(said, hint=error.hint, data=error.data) from error
+        raise StartFailed(said, hint=error.advice, data=error.data) from error
     except OSError as error:
         raise StartFailed(f"cannot write the control plane's files: {error}") from error

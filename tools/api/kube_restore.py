@@ -20,6 +20,7 @@ from math import inf
 from typing import Final
 
 from conclave.cluster.model.errors import WaitTimeout
+from conclave.cluster.model.hints import Hint, command
 from conclave.tools.api.kube_objects import (
     Changes,
     Objects,
@@ -91,7 +92,9 @@ class Restorer:
                 raise WaitTimeout(
                     f"objects are still changing after {REST_S:g} s: a program is recreating them,"
                     f" or the API server is not responding; last restored: {names or 'nothing'}",
-                    hint="stop your controller before restore; conclave logs apiserver",
+                    hint=Hint(
+                        "stop your controller before restore; ", command("logs", "apiserver")
+                    ),
                 )
 
     def _converge(self, saved: Objects, *, looks_max: float = inf, writes_max: float = inf) -> bool:

@@ -25,6 +25,7 @@ from conclave.cluster.model.errors import BadRequest
 from conclave.node.client.etcd_client import EtcdClient
 from conclave.node.machine.interval import prefix_range
 from conclave.node.proto import rpc
+from conclave.tools.api.boundary import names_cluster
 from conclave.tools.api.handle import TIMEOUT_S, Duration, seconds
 from conclave.tools.api.watcher import Watcher
 
@@ -39,6 +40,7 @@ BATCH_BYTES: Final = 512 * 1024
 """Size of a transaction of `update`. etcd refuses requests above 1.5 MiB."""
 
 
+@names_cluster(lambda self: self._cluster.name)
 class KeyValues:
     """Reads, writes and watches keys. Calls from different threads do not block each other."""
 
@@ -180,7 +182,7 @@ class KeyValues:
         ):
             response, doubts = read_confirmed(status, client, EtcdClient.range, request)
         for doubt in doubts:
-            warnings.warn(doubt, RuntimeWarning, stacklevel=3)
+            warnings.warn(doubt, RuntimeWarning, stacklevel=4)  # the caller of `get`
         return response
 
     @contextmanager

@@ -16,12 +16,15 @@ from typing import TYPE_CHECKING, Self
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.model.document import OutageDocument, ServiceDocument, service_rows
 from conclave.cluster.model.errors import Conflict, NoSuchNode
+from conclave.cluster.model.hints import command
+from conclave.tools.api.boundary import names_cluster
 from conclave.tools.api.handle import ProcessHandle
 
 if TYPE_CHECKING:
     from conclave.cluster.model.trace import Record
 
 
+@names_cluster(lambda self: self.client.name)
 class ServiceHandle(ProcessHandle):
     """A service that runs alongside the nodes. Exiting its `with` block stops it, and its metrics
     remain readable."""
@@ -42,7 +45,7 @@ class ServiceHandle(ProcessHandle):
             return self._last
         if service := service_rows(self.client.status()).get(self.name):
             return service
-        raise NoSuchNode(f"service {self.name!r} not found", hint="conclave service ls")
+        raise NoSuchNode(f"service {self.name!r} not found", hint=command("service.ls"))
 
     @property
     def port(self) -> int:

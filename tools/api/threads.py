@@ -3,16 +3,17 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Generator
+from collections.abc import AsyncIterator, Callable, Generator
 from concurrent.futures import Future
 from functools import partial
 from threading import Thread
-from typing import Any, Generic, TypeVar
+from typing import Any, Generic, Protocol, Self, TypeVar
 
 from conclave.cluster.client.interruption import REPORT_S, Interrupter, add_report
 from conclave.cluster.model.errors import ClusterError
 
 R = TypeVar("R")
+Item_co = TypeVar("Item_co", covariant=True)
 
 
 def start_thread(call: Callable[[], R], *, daemon: bool = True) -> Future[R]:
@@ -79,3 +80,54 @@ class AsyncResource(Generic[R]):
         thread."""
         if making.exception() is None:
             self._end(making.result())
+
+
+class Stream(Protocol[Item_co]):
+    """A blocking iterator that another thread can close: a `Watcher` or an `EventStream`."""
+
+    def __next__(self) -> Item_co: ...
+
+    def close(self) -> None:
+        """End the iteration."""
+
+
+class AsyncStream(Generic[R]):
+    """An asynchronous iterator. It ends after `close`, or with its `async with` block."""
+
+    def __init__(self, blocking: Stream[R]) -> None:
+        self.blocking = blocking
+        self._next: Future[R | None] | None = None
+        """The next item. It stays here if the task that waits for it is cancelled."""
+
+    def __aiter__(self) -> Self:
+        return self
+
+    async def __anext__(self) -> R:
+        """The next item. Raises the errors of the blocking iterator."""
+        self._next = self._next or start_thread(lambda: next(self.blocking, None))
+        try:
+            item = await asyncio.wrap_future(self._next)
+        except Exception:
+            self._next = None
+            raise
+        self._next = None
+        if item is None:
+            raise StopAsyncIteration
+        return item
+
+    async def close(self) -> None:
+        """End the iteration."""
+        await in_thread(self.blocking.close)
+
+
+class AsyncStreamResource(AsyncResource[AsyncStream[R]]):
+    """A stream that begins when it is awaited, entered with `async with`, or read with
+    `async for`."""
+
+    def __init__(self, begin: Callable[[], Stream[R]]) -> None:
+        super().__init__(lambda: AsyncStream(begin()), lambda stream: stream.blocking.close())
+
+    async def __aiter__(self) -> AsyncIterator[R]:
+        async with self as stream:
+            async for item in stream:
+                yield item

@@ -21,6 +21,7 @@ from conclave.cluster.client.etcd_access import (
 from conclave.cluster.model.errors import ClusterError, Conflict, Degraded, WaitTimeout
 from conclave.node.client.position import Fingerprint, HistoryChanged, Position, describe_skip
 from conclave.node.proto import rpc
+from conclave.tools.api.boundary import names_cluster
 from conclave.tools.api.diagnostics import with_diagnostics
 
 POLL_S: Final = 0.1
@@ -40,6 +41,7 @@ class Change:
     revision: int
 
 
+@names_cluster(lambda self: self._cluster.name)
 class Watcher:
     """An iterator of changes. `close`, or the end of its `with` block, ends it, also from another
     thread."""

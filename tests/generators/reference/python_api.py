@@ -15,6 +15,7 @@ from conclave.cluster.settings.config import ClusterConfig
 from conclave.cluster.settings.tls import ClusterTls
 from conclave.tools.api.async_cluster import AsyncCluster
 from conclave.tools.api.cluster import Cluster
+from conclave.tools.api.events import EventStream
 from conclave.tools.api.handle import Fault, NodeHandle, ProcessHandle
 from conclave.tools.api.kv import KeyValues
 from conclave.tools.api.service_handle import ServiceHandle
@@ -101,6 +102,7 @@ The differences are:
 - `up`, `attach`, `service` and the methods that return a `Fault` also work with `async with`.
 - `kv` has the methods of [KeyValues](#keyvalues) as coroutines. Its `watch` works with
   `async with` and `async for`.
+- `follow_events` works in the same way. It begins when its result is entered, awaited or iterated.
 - `blocking` is a `Cluster` for the same cluster.
 """,
     NodeHandle: """\
@@ -108,6 +110,11 @@ Returned by `cluster["n2"]`, `cluster.leader` and `cluster.add()`. The methods s
 apply to this node only.
 """,
     Fault: "",
+    EventStream: """\
+Returned by `Cluster.follow_events`. It yields each event once and in order, and ends when the
+supervisor exits. To resume later, pass the last event's `seq` as `since`. `timeout` is for each
+event, and the iteration can go on after a `WaitTimeout`.
+""",
     KeyValues: """\
 Returned by `Cluster.kv`. Keys and values are bytes; strings are encoded as UTF-8. All methods raise
 `Degraded` if no node can respond. Writes raise `OutcomeUnknown` if the response is lost.
@@ -128,7 +135,7 @@ ERRORS = """\
 ## Exceptions
 
 All exceptions derive from `ClusterError`. They have the attributes `message`, `hint` (a suggested
-command), `data` and `exit_code`.
+command, which names the cluster), `data` and `exit_code`.
 """
 CONFIG = """\
 ## ClusterConfig
