@@ -6,6 +6,7 @@ import asyncio
 import os
 import signal
 from collections.abc import Iterable, Iterator
+from contextlib import suppress
 from threading import Timer
 
 import psutil
@@ -138,7 +139,7 @@ def test_stream_ends_when_the_supervisor_is_killed(home: ConclaveHome) -> None:
 def test_async_stream_keeps_the_event_of_a_cancelled_wait(c: Cluster) -> None:
     async def work() -> None:
         async with AsyncCluster(c).follow_events() as events:
-            with pytest.raises(TimeoutError):
+            with suppress(TimeoutError):  # until no event is left
                 while True:
                     await asyncio.wait_for(anext(events), 0.2)
             first = cause_events(c)[0]
