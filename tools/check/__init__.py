@@ -12,8 +12,6 @@ both cannot share a bug.
     watch, lease, agreement         checks of events, leases, and equal states of members
     suite                           runs all checks
     __main__                        checks a recorded history from the command line
-    clock                           computes how much earlier a lease may end because a drill made
-                                    clocks run fast
     errors                          errors of invalid history files
     lease_life                      computes how long each lease certainly lives
     register                        models one key as a register, for the linearizability check

@@ -6,8 +6,8 @@ script                               drills in Python
 cluster, kubernetes, requirements    the cluster, the control plane and its programs
 services, service_health             the user's services, and whether they serve
 service_log, service_trace, leases   their logs, traces and leases
-recorded_run, injections             record the load, the events and the executed steps
-environment, footprint               the machine, and the resources that a cluster uses
+recorded_run, injections             record the load, the environment and the executed steps
+footprint                            the resources that a cluster uses
 secret                               keeps secrets out of the recording
 watchdog, command_exit               end a drill early
 undo                                 runs the steps of `always`

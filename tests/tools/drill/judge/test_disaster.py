@@ -6,9 +6,8 @@ from msgspec.structs import replace
 from conclave.cluster.model.recovery import BUMP
 from conclave.tools.check import History, Operation
 from conclave.tools.check.history import Baseline, Put, Range
-from conclave.tools.drill.judge.disaster.cost import service_downtime_ms
+from conclave.tools.drill.judge.disaster.cost import excused, service_downtime_ms
 from conclave.tools.drill.judge.disaster.epoch import UNPLANNED, UNREAD
-from conclave.tools.drill.judge.disaster.promises import excused
 from conclave.tools.drill.judge.judge import Run, judge_run
 from conclave.tools.drill.judge.promise import stale_spans, writes_of
 from conclave.tools.drill.judge.service import ServiceRun

@@ -8,8 +8,8 @@ import pytest
 from msgspec.structs import replace
 
 from conclave.tools.check import Result, check_history, result_of
-from conclave.tools.check.clock import Clocks
 from conclave.tools.check.history import ClockRate, LeaseGrant, LeaseTimeToLive, Put
+from conclave.tools.check.lease_life import Clocks
 from conclave.tools.drill.judge.resolve_unknown import with_known_outcomes
 from conclave.tools.drill.run.injections import FOR_EVER_NS, clock_rates
 from tests.tools.drill.stage import MS, PREFIX, Stage

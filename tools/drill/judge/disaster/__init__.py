@@ -2,6 +2,5 @@
 
 epoch       splits the history at the rollbacks, so that the usual checks apply to each part
 kept        checks the data that a rollback had to keep, and finds the writes that it gave up
-promises    allows for the rollbacks in the checks of services
-cost        measures the downtime and the loss for the report
+cost        measures the downtime and the loss for the report, also those of services
 """

@@ -15,7 +15,6 @@ from msgspec.structs import replace
 from conclave.tools.check import History, Operation
 from conclave.tools.drill.judge.disaster.epoch import Epoch, split
 from conclave.tools.drill.judge.disaster.kept import losses_of
-from conclave.tools.drill.judge.disaster.promises import excused
 from conclave.tools.drill.judge.final_state import count_operations
 from conclave.tools.drill.judge.lateness import Lateness
 from conclave.tools.drill.judge.leader_loss import times_without_leader
@@ -31,6 +30,7 @@ from conclave.tools.drill.report.document import (
     ServiceOutage,
     ServiceResult,
 )
+from conclave.tools.scenario.measure.leaders import PromiseRun
 from conclave.tools.scenario.measure.rollback import Rollback
 from conclave.tools.scenario.measure.span import ServiceSpan
 
@@ -274,3 +274,35 @@ def service_downtime_ms(
         ended_ms = max(ended_ms, failure.ended_ms or inf)
     is_gone = service.outcome in ("died", "down") and next_ms == inf
     return None if is_gone or ended_ms == inf else ended_ms - since_ms - worked_ms
+
+
+def excused(
+    run: PromiseRun, safe_ms: float, began_ms: float, served_ms: float, halted_ms: float = inf
+) -> tuple[PromiseRun, list[tuple[float, float]]]:
+    """Return the run as if the rollback had kept what it was allowed to give up. Also return when
+    each write that it gave up was sent and acknowledged.
+
+    The revisions of a service's writes are not known, so their times decide.
+
+    Args:
+        safe_ms, served_ms: as in `Loss`.
+        began_ms: when the step began.
+        halted_ms: the old stores committed no write that was sent later. If the service has
+            acknowledged such a write, the rollback is not the cause of its loss.
+    """
+    # The key of `fresh` has an older value again, which is current until the next commit.
+    oldest = max((number for number, at_ms in run.commits if at_ms < safe_ms), default=0)
+    newest = max((number for number, at_ms in run.commits if at_ms < served_ms), default=0)
+    fresh = tuple(
+        (replica, at_ms, max(shown, newest) if at_ms >= began_ms and shown >= oldest else shown)
+        for replica, at_ms, shown in run.fresh
+    )
+    run = replace(run, fresh=fresh)
+    missing = {number for number, acked, listed in run.writes or () if acked and not listed}
+    given_up = {
+        number: (sent_ms, acked_ms)
+        for number, sent_ms, acked_ms in run.write_times
+        if number in missing and acked_ms >= safe_ms and sent_ms < min(served_ms, halted_ms)
+    }
+    writes = run.writes and tuple((n, ok, times + (n in given_up)) for n, ok, times in run.writes)
+    return replace(run, writes=writes), list(given_up.values())

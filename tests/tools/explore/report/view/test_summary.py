@@ -6,8 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from conclave.tools.cli.commands.explore import explore_command
-from conclave.tools.cli.explore_next import next_steps
-from conclave.tools.cli.explore_run import min_coverage_of
+from conclave.tools.cli.explore_run import min_coverage_of, next_steps
 from conclave.tools.explore.faults.table import FAULTS
 from conclave.tools.explore.model.progress import Sign
 from conclave.tools.explore.model.properties import Remark
