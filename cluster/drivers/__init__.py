@@ -1,11 +1,12 @@
 """One driver for each kind of cluster. It starts, stops and inspects members, and puts stores.
 
-    local       conclave's nodes and the etcds that the supervisor runs
-    machines    the members of a connected cluster, by the commands of its target file
-    target      the members of a drill's target, by the same commands
-    last_seen   where each store was when its member last served
-    wiring      chooses the driver of a cluster
+    local/       conclave's nodes and the etcds that the supervisor runs
+    machines/    the members of a connected cluster, by the commands of its target file
+    target       the members of a drill's target, by the same commands
+    supervised   what `local` and `target` share: their processes are in the supervisor's table
+    last_seen    where each store was when its member last served
+    wiring       chooses the driver of a cluster
 
-The commands in `cluster.management` cannot import this package. They reach a member only through
-the gate (`members.gate`).
+The commands cannot import this package. They start and stop a member only through the gate
+(`cluster.members.gate`).
 """

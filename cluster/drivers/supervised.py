@@ -10,6 +10,7 @@ from collections.abc import Callable
 from conclave.cluster.members.driver import Driver
 from conclave.cluster.members.rules.inspection import Inspection
 from conclave.cluster.model.errors import NoSuchNode
+from conclave.cluster.model.hints import command
 from conclave.cluster.model.state import State
 from conclave.cluster.supervisor.supervisor import Supervisor
 from conclave.cluster.supervisor.table import Node
@@ -23,7 +24,7 @@ class SupervisedDriver(Driver):
 
     def _node(self, name: str) -> Node:
         if (node := self._supervisor.nodes.get(name)) is None:
-            raise NoSuchNode(f"{name} has been removed", hint="conclave status")
+            raise NoSuchNode(f"{name} has been removed", hint=command("status"))
         return node
 
     def why_down(self, name: str) -> str | None:

@@ -12,6 +12,7 @@ from conclave.cluster.drivers.machines.inspector import Inspectors
 from conclave.cluster.drivers.supervised import SupervisedDriver
 from conclave.cluster.engine.target import TargetEngine
 from conclave.cluster.members.rules.inspection import Inspection
+from conclave.cluster.model.hints import command
 from conclave.cluster.model.state import State
 from conclave.cluster.settings.config import ClusterPaths
 from conclave.cluster.supervisor.supervisor import Supervisor
@@ -20,7 +21,7 @@ from conclave.cluster.supervisor.supervisor import Supervisor
 class TargetDriver(SupervisedDriver):
     def __init__(self, supervisor: Supervisor, engine: TargetEngine, paths: ClusterPaths) -> None:
         super().__init__(supervisor)
-        self._inspectors = Inspectors(engine, paths, "conclave target check FILE")
+        self._inspectors = Inspectors(engine, paths, command("target.check", "FILE"))
         self._cluster_id = engine.draw(()).cluster_id
 
     async def prepare(self) -> None:

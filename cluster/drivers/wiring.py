@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from conclave.cluster.drivers.local.driver import LocalDriver
 from conclave.cluster.drivers.local.placement import NodePlacement
+from conclave.cluster.drivers.local.provisioner import NodeProvisioner
 from conclave.cluster.drivers.local.retirement import Retirement
-from conclave.cluster.drivers.local.steps import NodeSteps
 from conclave.cluster.engine.own import Engine, Fork
 from conclave.cluster.members.changes.commands import MemberCommands
 from conclave.cluster.members.changes.steps import Steps
@@ -58,7 +58,7 @@ def drive(
         assert isinstance(engine, TargetEngine)
         driver = TargetDriver(supervisor, engine, paths)
     gate = Gate(supervisor, driver)
-    steps = NodeSteps(supervisor, gate, registry, retirement, requests)
+    steps = Steps(gate, NodeProvisioner(supervisor, registry, retirement), requests)
     return Drive(driver, gate, steps, NodePlacement(supervisor, registry, paths))
 
 
@@ -74,7 +74,7 @@ def _of_machines(
     from conclave.cluster.drivers.machines.driver import MachineDriver
     from conclave.cluster.drivers.machines.placement import MachinePlacement
     from conclave.cluster.drivers.machines.plans import Plans
-    from conclave.cluster.drivers.machines.steps import MachineSteps
+    from conclave.cluster.drivers.machines.provisioner import MachineProvisioner
     from conclave.cluster.engine.external.engine import ConnectedEngine
 
     assert isinstance(engine, ConnectedEngine)
@@ -83,7 +83,7 @@ def _of_machines(
     return Drive(
         driver,
         gate,
-        MachineSteps(supervisor, engine, gate, driver),
+        Steps(gate, MachineProvisioner(supervisor, engine, driver), requests),
         MachinePlacement(supervisor, engine, tracker, gate, driver, registry, paths),
         lambda commands, members: Plans(commands, engine, driver, members),
     )

@@ -1,10 +1,18 @@
 """Starts, stops and maintains the members of a running cluster, and changes its membership.
 
-gate         decides about each start and stop, and is the only caller of the `driver`
-commands     select the nodes, check a change and record its intent
-controller   takes the steps of recorded changes, also after a restart
-steps        the steps that act on a node
-maintenance  the rules of `defrag`, `transfers` and restarts where others depend on the cluster
-upgrade      checks the release with which a member would start
-requests     sends a request to the voters
+gate               decides about each start and stop, and then calls the `driver`
+rules/             the pure rules of those decisions
+driver             what the gate needs of each kind of cluster; see `cluster.drivers`
+commands           selects nodes and services, and runs an action on each
+process_commands   `start`, `stop`, `kill`, `restart`, `pause` and the like
+changes/           `add`, `promote`, `remove` and `replace`
+settings/          `up --rolling`, and the check of a new release
+rolling, order     act on one node at a time, while the quorum lasts
+transfers          `transfer`
+defrag, gain       `defrag`, and the space that it frees
+maintenance        the rules of these commands where others depend on the cluster
+disk_loss          `kill --lose-disk`
+parts              the parts of services, as subjects of the same commands
+registry           the port, the status page and the directory of each node
+requests           sends a request to the voters with `member_client`, and repeats it
 """

@@ -33,6 +33,7 @@ from conclave.cluster.model.errors import (
     PartlyDone,
     Stopping,
 )
+from conclave.cluster.model.hints import Hint, command, separated
 from conclave.cluster.model.selector import Candidate, resolve_all
 from conclave.cluster.model.state import DOWN, State
 from conclave.cluster.operations.caller import caller_has_left
@@ -98,7 +99,7 @@ class Commands:
             text = f"{name} is run by service {part.service.name}, but {method} requires a node"
         else:
             return
-        raise NoSuchNode(text, hint="conclave status", data=error.data) from error
+        raise NoSuchNode(text, hint=command("status"), data=error.data) from error
 
     # Selection.
 
@@ -195,9 +196,9 @@ class Commands:
         hit = [each.name for each in subjects if harmful and isinstance(each, Node)]
         if harmful:
             assert isinstance(params, Method)
-            command = params.declaration.name
+            method = params.declaration.name
             for wave in order(subjects):
-                self.check_hit(command, (each.name for each in wave if isinstance(each, Node)))
+                self.check_hit(method, (each.name for each in wave if isinstance(each, Node)))
         with self.hitting(hit):
             answer = await self._run(params, act, order(subjects), patience_s)
         for process in subjects if harmful else ():
@@ -289,7 +290,7 @@ class Commands:
         for subject in in_order:
             if isinstance(failure := outcomes[subject.name], ClusterError):
                 # Only now, because the next command may depend on how many have failed.
-                failure.hint = failure.hint or self._next_command(subject)
+                failure.advice = failure.advice or self._next_command(subject)
                 failures[subject.name] = failure
         answer: Affected = {
             "selector": " ".join(params.nodes),
@@ -303,16 +304,16 @@ class Commands:
             raise self._failure(answer, failures)
         return answer
 
-    def _next_command(self, subject: Subject) -> str:
+    def _next_command(self, subject: Subject) -> Hint:
         if isinstance(subject, Node):
-            return next_command(self.supervisor, subject)
+            return Hint(next_command(self.supervisor, subject) or "")
         return (subject.service if isinstance(subject, Part) else subject).next_command
 
     def _failure(self, answer: Affected, failures: Mapping[str, ClusterError]) -> ClusterError:
         """The error of a command that failed for some or all processes. If it failed for all nodes
         with the same class of error, that class."""
         text = "; ".join(f"{name}: {reason}" for name, reason in answer["failed"].items())
-        hint = next(iter(failures.values())).hint
+        hint = next(iter(failures.values())).advice
         kinds = {type(error) for error in failures.values()}
         if kinds == {NoSuchNode} and all(map(self.parts.find, failures)) and not answer["done"]:
             return next(iter(failures.values()))  # as for a selector that matches no node
@@ -321,7 +322,7 @@ class Commands:
         kind = kinds.pop() if len(kinds) == 1 else ClusterError
         return kind(
             text,
-            hint=hint or f"conclave logs {' '.join(failures)}, conclave doctor",
+            hint=hint or separated(", ", command("logs", *failures), command("doctor")),
             data={**answer},
         )
 

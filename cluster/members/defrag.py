@@ -19,6 +19,7 @@ from conclave.cluster.members.transfers import Transfers
 from conclave.cluster.methods.nodes import Defrag
 from conclave.cluster.model.document import Affected
 from conclave.cluster.model.errors import ClusterError, Degraded, Unsafe
+from conclave.cluster.model.hints import command
 from conclave.cluster.model.state import State
 from conclave.cluster.operations.caller import caller_has_left
 from conclave.cluster.supervisor.table import Node
@@ -48,7 +49,7 @@ class Defragmentation:
                 return False
             self._maintenance.check_responding(node.name)
             if node.state is not State.RUNNING:
-                raise Degraded(f"the node is {node.state.value}", hint="conclave status")
+                raise Degraded(f"the node is {node.state.value}", hint=command("status"))
             if failed:  # the same cause could take this node down too
                 raise ClusterError(f"skipped, because it has failed on {failed[0]}")
             if await gain.is_too_small(node, deadline):

@@ -6,10 +6,10 @@ from collections.abc import Iterable
 
 from conclave.cluster.model.document import LostDisks
 from conclave.cluster.model.errors import BadRequest, ClusterError, Conflict
+from conclave.cluster.model.hints import command
 from conclave.cluster.resources import aside
 from conclave.cluster.settings.config import ClusterPaths, Identity
 from conclave.cluster.supervisor.supervisor import Supervisor
-from conclave.wording import command_for
 
 
 class DiskLoss:
@@ -32,7 +32,7 @@ class DiskLoss:
         if not self._supervisor.config.capabilities.runs_members:
             raise BadRequest("conclave does not manage the data of an external etcd")
         if self._supervisor.stores_in_use:
-            raise Conflict("another command is using the stores", hint=self._command("status"))
+            raise Conflict("another command is using the stores", hint=command("status"))
         aside.check_movable(self._paths, tuple(nodes))
 
     def lose(self, node: str) -> bool:
@@ -50,7 +50,7 @@ class DiskLoss:
                 aside.set_aside(self._paths.folder(node) / file, self._place / node)
         except OSError as error:
             text = f"cannot move the data of {node} to {self._place}: {error.strerror}"
-            raise ClusterError(text, hint=self._command("doctor")) from error
+            raise ClusterError(text, hint=command("doctor")) from error
         self._lost.append(node)
         self._supervisor.nodes[node].store_fault = "a command has set it aside"
         self._supervisor.events.append("node.disk_lost", node, set_aside=str(self._place))
@@ -65,15 +65,13 @@ class DiskLoss:
         taken = aside.taken_disks(self._paths, self._identity)
         if not nodes.lacks_quorum or sum(map(self._has_store, voters)) >= nodes.quorum_needed:
             lacking = (node.name for node in nodes if not self._has_store(node.name))
-            repair = self._command(f"replace {' '.join(lacking)}")
+            repair = command("replace", *lacking)
         elif taken and taken.has_every_write(voters):
-            repair = aside.restore_command(taken.place, self._supervisor.config.name)
+            repair = command("snapshot.restore", str(taken.place))
         else:
-            repair = self._command("recover")
-        return {"nodes": sorted(self._lost), "set_aside": str(self._place), "next": repair}
+            repair = command("recover")
+        text = str(repair.on(self._supervisor.config.name))
+        return {"nodes": sorted(self._lost), "set_aside": str(self._place), "next": text}
 
     def _has_store(self, node: str) -> bool:
         return self._paths.database(node).exists()
-
-    def _command(self, words: str) -> str:
-        return command_for(self._supervisor.config.name, words)

@@ -22,6 +22,7 @@ from conclave.cluster.members.rules.may_start import may_start
 from conclave.cluster.members.rules.member import Member
 from conclave.cluster.model.document import HealthDocument
 from conclave.cluster.model.errors import ClusterError, Unsafe, WaitTimeout
+from conclave.cluster.model.hints import Hint, command
 from conclave.cluster.model.state import State
 from conclave.cluster.operations.caller import caller_has_left
 from conclave.cluster.supervisor.status import recovery_hint
@@ -94,8 +95,7 @@ class Gate:
             is_intended=node is not None and node.was_ended,
             inspection=found,
         )
-        cluster = self._supervisor.config.name
-        if refusal := may_start(member, cluster, with_new_store=with_new_store):
+        if refusal := may_start(member, with_new_store=with_new_store):
             raise refusal
         return found
 
@@ -110,29 +110,38 @@ class Gate:
         leaves.
         """
         supervisor, asked_ms = self._supervisor, self._supervisor.events.now_ms()
-
-        def refusal() -> ClusterError | None:
-            waited_ms, health = supervisor.events.now_ms() - asked_ms, supervisor.health.look()
-            in_touch = confirmed_voters(health, waited_ms, may_lag=absence != "restart")
-            members = [_unless_in(in_touch, each) for each in self._members()]
-            found = self._may_leave(names, members, absence)
-            return found or (self._against_cut(names, health) if absence == "restart" else None)
-
-        error: ClusterError | None = None
+        refusal: ClusterError | None = None
 
         def is_decided() -> bool:
-            nonlocal error
-            if (error := refusal()) is None or caller_has_left():
+            nonlocal refusal
+            refusal = self._refusal_since(asked_ms, names, absence)
+            if refusal is None or caller_has_left():
                 return True
             at_best = [self._at_best(each) for each in self._members()]
             return self._may_leave(names, at_best, absence) is not None
 
         with suppress(WaitTimeout):
             await supervisor.until(is_decided, supervisor.health.limits.commit_ms, "health")
-        if error is not None:
-            if absence != "restart":
-                error.hint = recovery_hint(supervisor) or error.hint
-            raise error
+        if refusal is None:
+            return
+        # If too few voters have data, no start brings the quorum back.
+        if absence != "restart" and (recovery := recovery_hint(supervisor)):
+            refusal.advice = Hint(recovery)
+        raise refusal
+
+    def _refusal_since(
+        self, asked_ms: float, names: Collection[str], absence: Absence
+    ) -> ClusterError | None:
+        """Count only the voters that have had contact with the leader since a time."""
+        waited_ms = self._supervisor.events.now_ms() - asked_ms
+        health = self._supervisor.health.look()
+        confirmed = confirmed_voters(health, waited_ms, may_lag=absence != "restart")
+        members = [_away_unless_in(confirmed, each) for each in self._members()]
+        if refusal := self._may_leave(names, members, absence):
+            return refusal
+        if absence == "restart":
+            return self._against_cut(names, health)
+        return None
 
     async def check_fault(self, name: str) -> None:
         """Check that a fault which ends a member can be undone, if others depend on that."""
@@ -141,7 +150,7 @@ class Gate:
                 await self._check_start(name)
             except ClusterError as error:
                 text = f"refusing to inject a fault that could not be undone: {error.message}"
-                raise Unsafe(text, hint=error.hint) from error
+                raise Unsafe(text, hint=error.advice) from error
 
     async def stop(self, name: str, timeout_ms: float, *, is_fault: bool = False) -> bool:
         """Stop a member, as `Driver.stop`. A replacement of all stores may stop every member."""
@@ -170,8 +179,8 @@ class Gate:
     def _may_leave(
         self, names: Collection[str], members: list[Member], absence: Absence
     ) -> ClusterError | None:
-        config = self._supervisor.config
-        return may_leave(names, members, absence, config.name, runs_etcd=config.engine == "etcd")
+        runs_etcd = self._supervisor.config.engine == "etcd"
+        return may_leave(names, members, absence, runs_etcd=runs_etcd)
 
     def _at_best(self, member: Member) -> Member:
         """A member as it would be if waiting helped."""
@@ -182,13 +191,14 @@ class Gate:
     def _against_cut(self, names: Collection[str], health: HealthDocument) -> ClusterError | None:
         """Without the leader, the followers need their links to each other."""
         cuts = [each["text"] for each in health["reasons"] if each["code"] == "cut"]
-        if (
-            cuts
-            and not health["may_fail"]
-            and self._supervisor.readiness.leadership.leader in names
-        ):
-            return Unsafe(f"quorum would be lost: {'; '.join(cuts)}", hint="conclave health")
-        return None
+        if not cuts:
+            return None
+        # The health has found that the links which remain survive the loss of any member.
+        if health["may_fail"]:
+            return None
+        if self._supervisor.readiness.leadership.leader not in names:
+            return None
+        return Unsafe(f"quorum would be lost: {'; '.join(cuts)}", hint=command("health"))
 
 
 def confirmed_voters(health: HealthDocument, within_ms: float, *, may_lag: bool) -> list[str]:
@@ -204,6 +214,6 @@ def confirmed_voters(health: HealthDocument, within_ms: float, *, may_lag: bool)
     ]
 
 
-def _unless_in(confirmed: Collection[str], member: Member) -> Member:
+def _away_unless_in(confirmed: Collection[str], member: Member) -> Member:
     is_doubtful = member.serves and member.name not in confirmed
     return replace(member, condition="away") if is_doubtful else member

@@ -13,6 +13,7 @@ from conclave.cluster.members.commands import Commands
 from conclave.cluster.members.rules.may_leave import FRAGILE_VOTERS_MAX
 from conclave.cluster.methods.nodes import RestartNodes
 from conclave.cluster.model.errors import BadRequest, Unsafe
+from conclave.cluster.model.hints import again, command
 from conclave.cluster.operations.turns import Turns
 
 T = TypeVar("T")
@@ -42,7 +43,7 @@ class Maintenance:
         for name in names or [node.name for node in self._supervisor.nodes.serving]:
             if self.is_strict and (reason := self._gate.why_down(name)):
                 text = f"maintenance requires a response from {name} ({reason})"
-                raise Unsafe(text, hint="conclave health")
+                raise Unsafe(text, hint=command("health"))
 
     def check_restart(self, params: RestartNodes) -> None:
         if not self.is_strict:
@@ -50,7 +51,7 @@ class Maintenance:
         if not params.rolling:
             raise BadRequest(
                 "the members of an external etcd are restarted only one at a time",
-                hint="run the command again with --rolling",
+                hint=again(rolling=True),
             )
         is_fragile = self._supervisor.nodes.voters <= FRAGILE_VOTERS_MAX
         if is_fragile and not params.force:

@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 
 from conclave.cluster.model.errors import USER_NAME_EMPTY, ClusterError, Degraded, NotReady
-from conclave.cluster.model.hints import AS_ROOT
+from conclave.cluster.model.hints import AS_ROOT, Hint, again, command, either, then
 from conclave.node.client.etcd_client import CallFailed, ClientError, EtcdClient, Unreachable
 from conclave.node.client.token import NOT_ENABLED, REJECTED
 from conclave.node.proto import rpc
@@ -299,25 +299,27 @@ def _refusal(what: str, error: ClientError, *, repeatable: bool = False) -> Clus
     """
     text = f"cannot {what}: {error}"
     if repeatable and isinstance(error, Unreachable):
-        return Degraded(text, hint="conclave status")
+        return Degraded(text, hint=command("status"))
     if isinstance(error, CallFailed):
         if "unhealthy cluster" in error.text or "not enough started" in error.text:
-            return Degraded(text, hint="conclave start down")
+            return Degraded(text, hint=command("start", "down"))
         if repeatable and error.status in (Status.DEADLINE_EXCEEDED, Status.UNAVAILABLE):
-            return Degraded(text, hint="conclave status")
+            return Degraded(text, hint=command("status"))
         if "in sync with leader" in error.text:
             return NotReady(text, hint="try again when the learner has caught up")
         if error.text.endswith("not supported for learner"):
             # It was promoted a moment ago and does not know it yet.
-            return Degraded(text, hint="conclave status")
+            return Degraded(text, hint=command("status"))
         if _needs_root(error):
             return ClusterError(text, hint=AS_ROOT)  # a real etcd knows no supervisor
         if error.text.endswith(REJECTED):
             return ClusterError(text, hint="check the user and the password")
         if "no space left on device" in error.text:
-            return ClusterError(text, hint="free space on its disk, then run the command again")
+            return ClusterError(text, hint=then("free space on its disk", again()))
         if "still needs the old data" in error.text:
-            return ClusterError(text, hint="run the command again when that has ended")
+            return ClusterError(text, hint=Hint(again(), " when that has ended"))
         if "too many learner" in error.text:
-            return ClusterError(text, hint="conclave promote learners, or conclave remove learners")
-    return ClusterError(text, hint="conclave status")
+            return ClusterError(
+                text, hint=either(command("promote", "learners"), command("remove", "learners"))
+            )
+    return ClusterError(text, hint=command("status"))

@@ -26,6 +26,7 @@ from conclave.cluster.faults.active import ActiveFault, ActiveFaults
 from conclave.cluster.faults.fault import UNNUMBERED, PartFault
 from conclave.cluster.model.document import Event, FaultDocument
 from conclave.cluster.model.errors import ClusterError, NoSuchNode, PartlyDone
+from conclave.cluster.model.hints import command
 from conclave.cluster.model.state import State
 from conclave.cluster.services.service import Service
 from conclave.cluster.services.services import Services
@@ -66,7 +67,7 @@ class Part:
             remedy = "resume" if service.live else "start"
             raise PartlyDone(
                 f"service {service.name}, which runs {self.name}, is {service.state.value}",
-                hint=f"conclave {remedy} {service.name}",
+                hint=command(remedy, service.name),
             )
         name = "all" if self.is_all else quote(self.name, safe="")
         path = f"/{verb}/{name}?undo_ms={undo_ms}{query}"
@@ -76,11 +77,11 @@ class Part:
         except OSError as error:
             raise PartlyDone(
                 f"service {service.name} is not responding: {str(error) or 'timed out'}",
-                hint=f"conclave restart {service.name}",
+                hint=command("restart", service.name),
             ) from error
         if status not in {DONE, UNCHANGED}:
             text = f"service {service.name} has no {self.name!r}"
-            raise NoSuchNode(text, hint="conclave status", data={"selector": self.name})
+            raise NoSuchNode(text, hint=command("status"), data={"selector": self.name})
         return status == DONE
 
 

@@ -33,6 +33,7 @@ from conclave.cluster.methods.nodes import (
 )
 from conclave.cluster.model.document import Affected
 from conclave.cluster.model.errors import BadRequest, ClusterError, Conflict
+from conclave.cluster.model.hints import Hint, again, command
 from conclave.cluster.model.state import State
 from conclave.cluster.operations.caller import caller_has_left
 from conclave.cluster.process.process import (
@@ -220,7 +221,7 @@ class ProcessCommands:
             if await self._end_at_once(process, params, disks):
                 return True
             if process.live:
-                raise Conflict(f"{process.name} is starting", hint="run the command again")
+                raise Conflict(f"{process.name} is starting", hint=again())
             return disks.lose(process.name)
 
         try:
@@ -356,8 +357,11 @@ class ProcessCommands:
             raise BadRequest(
                 f"conclave has no log of {listed(list(paths)) or 'any member'}, because it does "
                 "not run the members of an external etcd",
-                hint="on the member's machine, journalctl -u etcd or crictl logs; "
-                "conclave events shows what the supervisor has seen",
+                hint=Hint(
+                    "on the member's machine, journalctl -u etcd or crictl logs; ",
+                    command("events"),
+                    " shows what the supervisor has seen",
+                ),
             )
         return {"paths": {name: str(path) for name, path in (paths | logs).items()}}
 
@@ -418,6 +422,6 @@ def ending_signal(name: str) -> signal.Signals:
     if number in STOPS:
         raise BadRequest(
             f"cannot kill with {number.name}: this signal only pauses a process",
-            hint="conclave pause",
+            hint=command("pause", "NODE"),
         )
     return number

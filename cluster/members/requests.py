@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final, TypeVar
 
 from conclave.cluster.host.deadline import Deadline
 from conclave.cluster.model.errors import Degraded
+from conclave.cluster.model.hints import Hint, command, either
 from conclave.cluster.model.state import State
 from conclave.cluster.operations.caller import caller_login
 from conclave.cluster.supervisor.status import recovery_hint
@@ -117,8 +118,9 @@ class Requests:
         coming = any(node.timers or node.state in COMING for node in nodes)
         if nodes.voters_up < nodes.quorum_needed and not coming:
             away = sorted(nodes.external_members.keys() - nodes.external_members_up())
-            hint = recovery_hint(self._supervisor)
-            hint = hint or "conclave start down, or conclave resume paused"
+            hint: Hint | str = recovery_hint(self._supervisor) or either(
+                command("start", "down"), command("resume", "paused")
+            )
             if away and len(nodes.serving) == len(nodes):
                 hint = f"start member {away[0]:x} with the settings that etcdctl member add printed"
             raise Degraded(
@@ -133,7 +135,7 @@ class Requests:
         voters = [node for node in self._supervisor.nodes.serving if not node.learner]
         ranked = sorted(voters, key=lambda node: (node is avoid, node.name != leader))
         if not ranked:
-            raise Degraded("no voting member is serving", hint="conclave start all")
+            raise Degraded("no voting member is serving", hint=command("start", "all"))
         return [node.direct_endpoint for node in ranked]
 
 

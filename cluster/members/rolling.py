@@ -28,6 +28,7 @@ from conclave.cluster.members.transfers import Transfers
 from conclave.cluster.methods.nodes import Kill, RestartNodes, Transfer
 from conclave.cluster.model.document import Affected
 from conclave.cluster.model.errors import BadRequest, ClusterError, NoSuchNode, Unsafe, WaitTimeout
+from conclave.cluster.model.hints import Hint, command
 from conclave.cluster.model.state import State
 from conclave.cluster.operations.caller import caller_has_left
 from conclave.cluster.process.process import START_TIMEOUT_MS
@@ -128,7 +129,7 @@ class Rolling:
         # The next check must not count this node as a voter.
         name = subject.name
         await self.until(lambda: subject.removed, START_TIMEOUT_MS, f"waiting for {name} to exit")
-        raise NoSuchNode(f"{name} has been removed", hint="conclave status")
+        raise NoSuchNode(f"{name} has been removed", hint=command("status"))
 
     def _order(self, subjects: Sequence[S]) -> Iterator[list[S]]:
         return leader_last(self._supervisor.readiness.leadership, self._rank, subjects)
@@ -148,7 +149,7 @@ class Rolling:
 
     def _check_caller(self) -> None:
         if caller_has_left():
-            raise ClusterError(f"not {self._done}, {INTERRUPTED}", hint="conclave status")
+            raise ClusterError(f"not {self._done}, {INTERRUPTED}", hint=command("status"))
 
     async def until(
         self, condition: Callable[[], bool], timeout_ms: float | Deadline, what: str
@@ -185,7 +186,8 @@ class Rolling:
         except Unsafe as error:
             self._check_caller()
             error.message = f"not {self._done}, because {error.message}"
-            error.hint += "; --force accepts the outage" if self._can_force else ""
+            if self._can_force:
+                error.advice = Hint(error.advice, "; --force accepts the outage")
             raise
         self._check_caller()
 
@@ -246,5 +248,5 @@ async def await_catch_up(supervisor: Supervisor, node: Node) -> None:
             await supervisor.until(lambda: back() or caller_has_left(), deadline, what)
     except WaitTimeout as error:
         raise WaitTimeout(
-            supervisor.with_obstacles(error.message), hint="conclave health"
+            supervisor.with_obstacles(error.message), hint=command("health")
         ) from None

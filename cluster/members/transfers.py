@@ -10,6 +10,7 @@ from conclave.cluster.members.commands import Commands
 from conclave.cluster.members.maintenance import Maintenance
 from conclave.cluster.methods.nodes import Transfer, Transferred
 from conclave.cluster.model.errors import BadRequest, Conflict, Degraded, Unsafe
+from conclave.cluster.model.hints import command
 from conclave.cluster.model.selector import Candidate, resolve
 from conclave.cluster.model.state import State
 from conclave.cluster.supervisor.table import Node
@@ -48,20 +49,20 @@ class Transfers:
         leader, health = supervisor.readiness.leadership.leader, supervisor.health.look()
         if leader is None or health["state"] == "unavailable":
             text = supervisor.with_obstacles("transfer requires a quorum")
-            raise Unsafe(text, hint="conclave health")
+            raise Unsafe(text, hint=command("health"))
         self._maintenance.check_responding(leader)
         healthy = {e["name"] for e in health["members"] if e["state"] == "healthy" and e["voter"]}
         chosen = [node.name for node in self._commands.select_nodes([params.to or "followers"])]
         if not (able := [name for name in chosen if name in healthy]):
             text = supervisor.with_obstacles("only a healthy voter can become the leader")
-            raise Unsafe(text, hint="conclave health")
+            raise Unsafe(text, hint=command("health"))
         return msgspec.structs.replace(params, to=",".join(chosen) if params.to else able[0])
 
     async def transfer(self, params: Transfer) -> Transferred:
         """Return when the new leader leads."""
         leadership = self._supervisor.readiness.leadership
         if leadership.leader is None:
-            raise Degraded("there is no leader right now", hint="conclave wait leader")
+            raise Degraded("there is no leader right now", hint=command("wait", "leader"))
         leader = self._supervisor.nodes.get(leadership.leader)
         if leader is None:
             raise Conflict(
@@ -103,7 +104,7 @@ class Transfers:
             rows = sorted(self._commands.candidates(), key=lambda row: row.lag)
             selector = next((row.name for row in rows if _can_lead(row)), None)
             if selector is None:
-                raise Degraded("no running follower can become leader", hint="conclave status")
+                raise Degraded("no running follower can become leader", hint=command("status"))
         names = resolve(selector, self._commands.candidates(), self._commands.random)
         if len(names) != 1:
             raise BadRequest(
@@ -113,13 +114,11 @@ class Transfers:
         if node.learner:
             raise BadRequest(
                 f"{node.name} is a learner and cannot become the leader",
-                hint=f"conclave promote {node.name}",
+                hint=command("promote", node.name),
             )
         if node.state is not State.RUNNING and node is not leader:
             verb = "resume" if node.state is State.PAUSED else "start"
-            raise Degraded(
-                f"{node.name} is {node.state.value}", hint=f"conclave {verb} {node.name}"
-            )
+            raise Degraded(f"{node.name} is {node.state.value}", hint=command(verb, node.name))
         return node
 
 

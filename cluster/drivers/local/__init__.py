@@ -1,1 +1,7 @@
-"""The driver for the members that the supervisor runs, with its steps of the operations."""
+"""The driver for the members that the supervisor runs.
+
+driver        inspects a node for the gate
+provisioner   gives a new node its port and its directory, for `add` and `replace`
+retirement    releases those of a removed node
+placement     the steps of `recover` and `snapshot restore`
+"""

@@ -18,12 +18,12 @@ from tempfile import TemporaryFile
 from typing import IO, Any, Final
 
 from conclave.cluster.drivers.machines import scripts
-from conclave.cluster.drivers.machines.archive import pack, unpack
 from conclave.cluster.engine.etcd_crash import CRASH_LINES, store_fault
 from conclave.cluster.engine.external.machine import Machine
 from conclave.cluster.host.log_file import last_lines, plain_lines, size_of
 from conclave.cluster.host.ownership import make_folder
 from conclave.cluster.model.errors import ClusterError, StartFailed
+from conclave.cluster.model.hints import Hint
 from conclave.cluster.process.attendant import NO_ANSWER, STOP_S
 from conclave.cluster.process.password import erase, masked
 from conclave.cluster.process.shell import COMMAND_S, CommandFailed, Shell
@@ -38,12 +38,15 @@ POLL_S: Final = 0.25
 LOG_LINES: Final = 5
 LINE_LENGTH_MAX: Final = 400
 STACK_FRAME: Final = re.compile(r"\.(?:go|s):\d+ \+0x")
+CHUNK_BYTES: Final = 1 << 20
+DIRECTORIES: Final = (["member", "wal"], ["member", "snap"])
+"""Those of a store."""
 
 
 class Control:
     """One machine. Each method that changes something raises `ClusterError` if it fails."""
 
-    def __init__(self, name: str, machine: Machine, log: Path, password: str, hint: str) -> None:
+    def __init__(self, name: str, machine: Machine, log: Path, password: str, hint: Hint) -> None:
         """`log` takes the output of the `start` command. `hint` is for a failed command."""
         self.name = name
         self.machine = machine
@@ -199,3 +202,49 @@ def _around_failure(lines: list[str]) -> list[str]:
     if not failures and any(map(STACK_FRAME.search, lines[-LOG_LINES:])):
         return [f"a stack trace without its cause: let 'logs' print {CRASH_LINES} lines"]
     return failures[-1:] or lines[-LOG_LINES:]
+
+
+# The archives in which a store travels.
+
+
+def pack(store: Path, archive: IO[bytes]) -> None:
+    """Write the contents of a new directory `member`.
+
+    etcd allocates 64 MB for each WAL file, and those zeros would take longer than the data of a
+    small cluster. A new WAL has a few small records, so the first chunk has them all. etcd extends
+    the file.
+    """
+    for log in store.glob("wal/*.wal"):
+        os.truncate(log, min(CHUNK_BYTES, log.stat().st_size))
+    with tarfile.open(fileobj=archive, mode="w:gz", compresslevel=1) as packed:
+        for each in sorted(store.iterdir()):
+            packed.add(each, each.name)
+    archive.seek(0)
+
+
+def unpack(archive: IO[bytes], directory: Path) -> None:
+    """Fill a data directory. Only regular files of a store are taken, so the archive cannot write
+    anywhere else.
+
+    Raises:
+        TarError, EOFError: it is not a whole archive.
+    """
+    archive.seek(0)
+    with tarfile.open(fileobj=archive, mode="r:gz") as packed:
+        for entry in packed:
+            *parents, name = entry.name.split("/")
+            content = packed.extractfile(entry) if entry.isfile() else None
+            if content and parents in DIRECTORIES:
+                directory.joinpath(*parents).mkdir(mode=0o700, parents=True, exist_ok=True)
+                _copy_with_holes(content, directory.joinpath(*parents, name))
+
+
+def _copy_with_holes(content: IO[bytes], path: Path) -> None:
+    zeros = bytes(CHUNK_BYTES)
+    with path.open("wb") as file:
+        while chunk := content.read(CHUNK_BYTES):
+            if chunk == zeros:
+                file.seek(CHUNK_BYTES, os.SEEK_CUR)
+            else:
+                file.write(chunk)
+        file.truncate()

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections import defaultdict
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
@@ -25,12 +25,12 @@ from conclave.cluster.members.requests import Requests
 from conclave.cluster.members.rules.inspection import Inspection
 from conclave.cluster.members.settings.upgrade import check_release
 from conclave.cluster.model.errors import ClusterError, Conflict, StartFailed, Unsafe, WaitTimeout
+from conclave.cluster.model.hints import Hint, again, command, then
 from conclave.cluster.model.state import State
 from conclave.cluster.process.attendant import STILL_RUNS
 from conclave.cluster.settings.config import ClusterPaths
 from conclave.cluster.supervisor.supervisor import Supervisor
 from conclave.progress import report
-from conclave.wording import command_for
 
 PROBE_MS: Final = 1_000
 """Time between two looks at the machine of a starting member. Each may cost a login."""
@@ -169,8 +169,11 @@ class MachineDriver(Driver):
             if member.name != name and member.responds and history.has_seceded(member.id):
                 return Conflict(
                     f"{name} would be evicted again: {member.name} runs as a forced cluster",
-                    hint=f"stop {member.name} on its machine, remove force-new-cluster from its "
-                    "configuration, then run the command again",
+                    hint=then(
+                        f"stop {member.name} on its machine, remove force-new-cluster from its "
+                        "configuration",
+                        again(),
+                    ),
                 )
         return None
 
@@ -231,7 +234,7 @@ class MachineDriver(Driver):
             await self.start(name)
         elif reason := self.why_down(name):
             text = f"maintenance requires a response from {name} ({reason})"
-            raise Unsafe(text, hint="conclave health")
+            raise Unsafe(text, hint=command("health"))
         else:
             await self._restart_running(name)
         await self.await_service(name, lambda: self._lacks_quorum(name))
@@ -244,11 +247,10 @@ class MachineDriver(Driver):
         try:
             await self._restarts.restart(name, check_process)
         except ClusterError as error:
-            if not error.hint:
+            if not error.advice:
                 if (await self.look(name)).has_no_process:
                     error.message = (await self._failure(name, error.message)).message
-                start = command_for(self._supervisor.config.name, f"start {name}")
-                error.hint = f"fix that on its machine, then {start}"
+                error.advice = then("fix that on its machine", command("start", name))
             raise
 
     def _lacks_quorum(self, coming: str) -> bool:
@@ -260,10 +262,10 @@ class MachineDriver(Driver):
         """Without a `version` command, only the restarted member shows its release. The others
         then stay as they are."""
         try:
-            await check_release(self._requests, before, [name], self._view.member(name).version)
+            release = self._view.member(name).version
+            await check_release(self._requests, before, [name], release, has_started=True)
         except ClusterError as error:
-            error.message = error.message.replace(f"{name} would run", "it now runs", 1)
-            error.hint = f"give {name} another release, and restart it; {error.hint}"
+            error.advice = Hint(f"give {name} another release, and restart it; ", error.advice)
             raise
 
     async def await_service(
@@ -271,7 +273,7 @@ class MachineDriver(Driver):
         name: str,
         lacks_quorum: Callable[[], bool],
         deadline: Deadline | None = None,
-        on_survival: Callable[[Inspection], Awaitable[None]] | None = None,
+        on_survival: Callable[[Inspection], None] | None = None,
     ) -> None:
         """As `Driver.await_service`.
 
@@ -294,7 +296,7 @@ class MachineDriver(Driver):
             if startup.has_survived and not found.error:
                 await self._stop_if_foreign(name)
                 if on_survival is not None:
-                    await on_survival(found)
+                    on_survival(found)
                 if lacks_quorum():
                     return
             if deadline is not None and deadline.fixed and not deadline.left_s:
@@ -310,10 +312,10 @@ class MachineDriver(Driver):
             self._note_apart(member)
             await self.stop(name, 0)
             cause = ", with --force-new-cluster" if is_forced else ""
-            replace = command_for(self._supervisor.config.name, f"replace {name}")
+            replace = command("replace", name)
             raise StartFailed(
                 f"it has started as a cluster of its own{cause}, so it was stopped",
-                hint=f"remove that flag, then {replace}" if is_forced else replace,
+                hint=then("remove that flag", replace) if is_forced else replace,
             )
 
     async def _stop_if_foreign(self, name: str) -> None:
@@ -341,10 +343,10 @@ class MachineDriver(Driver):
 
     async def _failure(self, name: str, reason: str) -> StartFailed:
         lines = await self.control(name).log_end()
-        replace = command_for(self._supervisor.config.name, f"replace {name}")
+        replace = command("replace", name)
         return StartFailed(
             "\n".join([f"{reason}; its log ends with:" if lines else reason, *lines]),
-            hint=f"see its log on its machine; if its store is damaged: {replace}",
+            hint=Hint("see its log on its machine; if its store is damaged: ", replace),
         )
 
     # Stores.

@@ -15,12 +15,13 @@ from conclave.cluster.engine.etcd_log import ids_in
 from conclave.cluster.members.rules.inspection import Inspection, Store
 from conclave.cluster.members.rules.releases import minor_of
 from conclave.cluster.model.errors import ClusterError, Conflict
+from conclave.cluster.model.hints import Hint, again, then
 from conclave.cluster.process.attendant import NO_ANSWER
 from conclave.wording import listed
 
 RELEASE: Final = re.compile(r"(?<![\d.])3\.\d+\.\d+(?![\d.])")
 WITHOUT_EXPERIMENTAL_FLAGS: Final = (3, 7)
-FIX: Final = "fix that on its machine, then run the command again"
+FIX: Final = then("fix that on its machine", again())
 UNDECLARED: Final = (
     "; if its next start differs from the last one, give the target file a 'settings' command "
     "that prints its flags"
@@ -36,7 +37,7 @@ class Findings:
         answers: Answers,
         setup: Setup,
         seen: Seen | None,
-        hint: str,
+        hint: Hint,
         *,
         serves: bool,
     ) -> None:
@@ -216,7 +217,7 @@ class Findings:
         return self._against_rights(None if closed == directory else closed)
 
     def _unfit(self, reason: str) -> ClusterError:
-        hint = FIX if self._setup.is_declared else FIX + UNDECLARED
+        hint = FIX if self._setup.is_declared else Hint(FIX, UNDECLARED)
         return Conflict(f"{self._name} could not start: {reason}", hint=hint)
 
     def _wrong(self, reason: str) -> ClusterError:

@@ -14,6 +14,7 @@ from conclave.cluster.drivers.machines.setup import setup_of
 from conclave.cluster.engine.external.engine import ExternalEngine
 from conclave.cluster.members.rules.inspection import Inspection
 from conclave.cluster.model.errors import BadRequest, ClusterError
+from conclave.cluster.model.hints import Hint, again
 from conclave.cluster.settings.config import ClusterPaths
 
 PROBES_MAX: Final = 5
@@ -55,7 +56,7 @@ class Inspector:
             asked = self._questions = setup.questions
         else:
             text = f"cannot act on {name}: its configuration keeps changing"
-            return Inspection(error=ClusterError(text, hint="run the command again"))
+            return Inspection(error=ClusterError(text, hint=again()))
         findings = Findings(name, answers, setup, seen, self.control.hint, serves=serves)
         found, test = findings.inspection(ids), guard(machine, asked, answers)
         self.guard, self.new_owner = test and machine.command(test), findings.new_owner
@@ -80,7 +81,7 @@ class Inspector:
 class Inspectors:
     """The inspectors of one cluster. `hint` is for a mistake in the target file."""
 
-    def __init__(self, engine: ExternalEngine[Any], paths: ClusterPaths, hint: str) -> None:
+    def __init__(self, engine: ExternalEngine[Any], paths: ClusterPaths, hint: Hint) -> None:
         self._engine = engine
         self._paths = paths
         self._hint = hint

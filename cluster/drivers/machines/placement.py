@@ -30,6 +30,7 @@ from conclave.cluster.members.gate import Gate
 from conclave.cluster.members.registry import NodeRegistry
 from conclave.cluster.members.rules.inspection import Inspection
 from conclave.cluster.model.errors import ClusterError, Unsafe
+from conclave.cluster.model.hints import Hint, command, separated, then
 from conclave.cluster.model.quorum import quorum_of
 from conclave.cluster.model.recovery import Replaced
 from conclave.cluster.settings.config import ClusterPaths, Identity
@@ -39,7 +40,6 @@ from conclave.cluster.stores.intent import Intent
 from conclave.cluster.stores.next_step import Actual
 from conclave.cluster.stores.placement import Placement
 from conclave.cluster.supervisor.supervisor import Supervisor
-from conclave.wording import command_for
 
 T = TypeVar("T")
 
@@ -114,10 +114,10 @@ class MachinePlacement(Placement):
 
     def _check_not_in_memory(self, name: str, found: Inspection) -> None:
         if found.is_running and store_of(found).is_held_open:
-            save = command_for(self._supervisor.config.name, "snapshot save FILE")
+            save = command("snapshot.save", "FILE")
             raise Unsafe(
                 f"the files of {name} were deleted while it ran, so a stop would lose its data",
-                hint=f"{save}, and restore that; or stop {name} to give its data up",
+                hint=Hint(save, f", and restore that; or stop {name} to give its data up"),
             )
 
     async def _fetch(self, name: str) -> None:
@@ -218,7 +218,7 @@ class MachinePlacement(Placement):
         self._supervisor.check_not_stopping()
         await self._tracker.refresh()
         self._has_waited = True
-        repair = command_for(self._supervisor.config.name, "repair")
+        repair = command("repair").on(self._supervisor.config.name)
         return [
             f"{name} does not serve: {error.message}; once that is fixed: {repair}"
             for name, error in self._failures.items()
@@ -236,7 +236,7 @@ class MachinePlacement(Placement):
         if self._lacks_majority():
             first, *_ = self._failures.values()
             text = "; ".join(each.message for each in self._failures.values())
-            raise ClusterError(text, hint=first.hint)
+            raise ClusterError(text, hint=first.advice)
 
     async def _unless_failed(self, act: Callable[[str], Awaitable[None]]) -> None:
         async def note_failure(name: str) -> None:
@@ -249,18 +249,16 @@ class MachinePlacement(Placement):
 
     def tell_of_old(self, error: ClusterError, result: Replaced) -> None:
         error.data = {**error.data, "set_aside": result["set_aside"], "undo": ""}
-        recover = command_for(self._supervisor.config.name, "recover")
         if not self._has_waited:
             error.message += (
                 f"; '{result['operation']}' is unfinished, and the supervisor keeps trying"
             )
-            error.hint = "; ".join(filter(None, (error.hint, f"to wait for its end: {recover}")))
+            to_wait = Hint("to wait for its end: ", command("recover"))
+            error.advice = separated("; ", error.advice, to_wait)
             return
         causes = "".join(f"\n{name}: {each.message}" for name, each in self._failures.items())
         error.message += f"; the old data is in {result['set_aside']} on each machine{causes}"
-        error.hint = (
-            f"remove the cause, then {command_for(self._supervisor.config.name, 'start all')}"
-        )
+        error.advice = then("remove the cause", command("start", "all"))
 
 
 async def _on_each(names: Iterable[str], act: Callable[[str], Awaitable[T]]) -> dict[str, T]:

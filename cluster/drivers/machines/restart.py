@@ -23,6 +23,7 @@ from conclave.cluster.engine.external.tracker import Tracker
 from conclave.cluster.engine.own import Fork
 from conclave.cluster.host.ownership import make_folder
 from conclave.cluster.model.errors import ClusterError, WaitTimeout
+from conclave.cluster.model.hints import Hint
 from conclave.cluster.process.attendant import STILL_RUNS
 from conclave.cluster.process.outside_child import OutsideChild
 from conclave.cluster.supervisor.supervisor import Supervisor
@@ -85,7 +86,7 @@ class Restarts:
             await self._tracker.refresh()
         if hit := others.down(or_silent=failure is not None):
             failure = failure or ClusterError("it was restarted")
-            failure.hint = failure.hint or WRONG_MEMBER
+            failure.advice = failure.advice or Hint(WRONG_MEMBER)
             results = await asyncio.gather(*map(self._start_again, hit))
             failure.message += f", but {', '.join(each.name for each in hit)} went down; "
             failure.message += "; ".join(results)

@@ -6,6 +6,7 @@ from typing import Final
 
 from conclave.cluster.members.rules.inspection import Inspection, Store
 from conclave.cluster.model.errors import Unsafe
+from conclave.cluster.model.hints import again, then
 from conclave.wording import format_size
 
 LOG_BYTES: Final = 2 * 64_000_000
@@ -28,5 +29,5 @@ def check_space(name: str, found: Inspection, database_bytes: int) -> None:
         raise Unsafe(
             f"the new store of {name} needs {format_size(needed)}, but its disk has "
             f"{format_size(free_bytes)} free",
-            hint="free space on its machine, then run the command again",
+            hint=then("free space on its machine", again()),
         )

@@ -15,6 +15,7 @@ from conclave.atomic_file import sync_path
 from conclave.cluster.host.ownership import inner_folder
 from conclave.cluster.host.places import read_json, write_json
 from conclave.cluster.model.errors import Conflict
+from conclave.cluster.model.hints import again, then
 from conclave.cluster.model.names import NAME
 from conclave.cluster.settings.config import ClusterPaths
 
@@ -50,7 +51,7 @@ class Changes:
         except (ValueError, KeyError, TypeError, msgspec.ValidationError) as error:
             raise Conflict(
                 f"{self._path}, the record of an unfinished membership change, is corrupt: {error}",
-                hint=f"rm {quote(str(self._path))}, then run the command again",
+                hint=then(f"rm {quote(str(self._path))}", again()),
             ) from error
 
     @property

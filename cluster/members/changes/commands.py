@@ -27,6 +27,7 @@ from conclave.cluster.methods.members import Authenticated
 from conclave.cluster.methods.nodes import Defrag
 from conclave.cluster.model.document import Affected
 from conclave.cluster.model.errors import ClusterError, Conflict
+from conclave.cluster.model.hints import Hint, again, command, either, then
 from conclave.cluster.operations.turns import Turns
 from conclave.cluster.supervisor.table import Node
 
@@ -156,7 +157,7 @@ class MemberCommands:
         name = self._registry.free_name()
         await self._controller.steps.check(name)
         await self._check_data_for(name)
-        self._controller.steps.prepare(name)
+        self._controller.steps.provisioner.prepare(name)
         actual = await self._controller.observe(name, deadline)
         await self._controller.perform(
             Change("add", name, learner=params.learner), actual, deadline
@@ -227,7 +228,7 @@ class MemberCommands:
         self, name: str, deadline: Deadline, named: Sequence[str] = (), *, joins: bool = True
     ) -> bool:
         change, actual = await self._checked_replacement(name, deadline, named)
-        self._controller.steps.prepare(name)
+        self._controller.steps.provisioner.prepare(name)
         await self._controller.perform(change, actual, deadline, joins=joins)
         return True
 
@@ -284,10 +285,10 @@ class MemberCommands:
         leader = self._supervisor.readiness.leadership.leader
         for reason in self._supervisor.health.look()["reasons"]:
             if reason["code"] == "differs" and reason["member"] in {None, leader} - {name}:
-                other_leader = reason["member"] and "conclave transfer, then run the command again"
+                # If only the leader differs, another one has the right data.
+                hint = then(command("transfer"), again()) if reason["member"] else reason["hint"]
                 raise Conflict(
-                    f"{name} could get wrong data from the leader: {reason['text']}",
-                    hint=other_leader or reason["hint"],
+                    f"{name} could get wrong data from the leader: {reason['text']}", hint=hint
                 )
 
     def _check_room_for_learner(self, members: Mapping[int, bool], own_id: int) -> None:
@@ -295,9 +296,11 @@ class MemberCommands:
         allowed."""
         for member_id in [each for each in members if members[each] and each != own_id]:
             name = self._supervisor.nodes.name_of(member_id)
-            way_out = f"conclave promote {name}, or conclave remove {name}" if name else ""
+            hint = Hint(f"etcdctl member remove {member_id:x}")
+            if name:
+                hint = either(command("promote", name), command("remove", name))
             raise Conflict(
                 f"{name or f'member {member_id:x}'} is already a learner, and only one learner is "
                 "allowed at a time",
-                hint=way_out or f"etcdctl member remove {member_id:x}",
+                hint=hint,
             )

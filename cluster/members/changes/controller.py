@@ -31,7 +31,7 @@ from conclave.cluster.members.requests import (
 from conclave.cluster.members.transfers import Transfers
 from conclave.cluster.model.document import Event
 from conclave.cluster.model.errors import ClusterError, NotReady, WaitTimeout
-from conclave.cluster.model.hints import AS_ROOT, for_cluster
+from conclave.cluster.model.hints import AS_ROOT, Hint, again, command, then
 from conclave.cluster.model.state import DOWN, State
 from conclave.cluster.operations.caller import caller_has_left
 from conclave.cluster.operations.reconciliation import Unfinished
@@ -50,7 +50,6 @@ DOWN_MS: Final = 2_000
 """Time for the members to promote a node that is down, which they do if it had caught up."""
 APPLY_MS: Final = 5_000
 """Time for a promoted node to apply its promotion. Until then, it refuses writes."""
-AGAIN: Final = ", then run the command again"
 
 
 class Controller:
@@ -66,13 +65,14 @@ class Controller:
     ) -> None:
         self._supervisor = supervisor
         self.steps = steps
+        self._provisioner = steps.provisioner
         self._paths = paths
         self._requests = requests
         self._transfers = transfers
         self.changes = Changes(paths)
         self._inherited = self.changes.by_node
         """The changes of an earlier supervisor that this one has not tried yet."""
-        self._obstacles: dict[str, ClusterError] = {}
+        self._errors: dict[str, ClusterError] = {}
         """The error of the last attempt, by node."""
         if supervisor.config.capabilities.runs_members:
             supervisor.events.follow(self._on_event)
@@ -106,13 +106,13 @@ class Controller:
 
     async def observe(self, name: str, deadline: Deadline, call_s: float = CALL_S) -> Actual:
         """Ask the leader for the members, and add what the supervisor knows of a node."""
-        url = self.steps.peer_url(name)
+        url = self._provisioner.peer_url(name)
         members, unstarted_id = await self._requests.ask(
             lambda members, endpoints: members.membership(endpoints, url, call_s), deadline
         )
         for node in self._supervisor.nodes:
             node.learner = members.get(node.member_id, node.learner)
-        return await self.steps.observe(name, Actual(members, unstarted_id=unstarted_id))
+        return await self._provisioner.observe(name, Actual(members, unstarted_id=unstarted_id))
 
     async def perform(
         self, change: Change, actual: Actual, deadline: Deadline, *, joins: bool = True
@@ -127,17 +127,17 @@ class Controller:
         try:
             self.changes.record(change)
         except OSError as failure:
-            raise self._disk_error(failure, AGAIN) from failure
-        self._obstacles.pop(change.node, None)
+            raise self._disk_error(failure, again()) from failure
+        self._errors.pop(change.node, None)
         try:
             await self._take_steps(change, actual, deadline, joins=joins)
         except (ClusterError, OSError) as failure:
-            error = self._note_obstacle(change, failure)
+            error = self._note_error(change, failure)
             with suppress(ClusterError, OSError):
                 await self._cancel_unless_begun(change, deadline_after(0), CHECK_S)
             if self.changes.by_node.get(change.node) is not change:
                 if isinstance(failure, OSError):
-                    error = self._disk_error(failure, AGAIN)
+                    error = self._disk_error(failure, again())
                 raise error from None
             raise type(error)(
                 f"{error.message}; '{change}' is unfinished, and the supervisor keeps trying",
@@ -151,7 +151,7 @@ class Controller:
             if actual := await self._cancel_unless_begun(change, deadline, CALL_S):
                 await self._take_steps(change, actual, deadline)
         except (ClusterError, OSError) as failure:
-            self._note_obstacle(change, failure)
+            self._note_error(change, failure)
 
     async def _cancel_unless_begun(
         self, change: Change, deadline: Deadline, call_s: float
@@ -168,29 +168,31 @@ class Controller:
         self._supervisor.events.append("change.cancelled", change.node, command=change.command)
         return None
 
-    def _disk_error(self, failure: OSError, then: str = "") -> ClusterError:
+    def _disk_error(self, failure: OSError, afterwards: Hint | None = None) -> ClusterError:
         data = self._paths.data
-        hint = f"free space or repair the disk of {data}{then}"
+        hint = then(f"free space or repair the disk of {data}", afterwards)
         return ClusterError(refusal(failure, data).message, hint=hint)
 
-    def _note_obstacle(self, change: Change, failure: ClusterError | OSError) -> ClusterError:
+    def _note_error(self, change: Change, failure: ClusterError | OSError) -> ClusterError:
         error = self._disk_error(failure) if isinstance(failure, OSError) else failure
-        self._obstacles[change.node] = error
+        self._errors[change.node] = error
         return error
 
     def _text(self, change: Change) -> str:
-        if (error := self._obstacles.get(change.node)) is None:
+        if (error := self._errors.get(change.node)) is None:
             return f"'{change}' is in progress"
-        return f"'{change}' is unfinished: {error.message}; next: {self._hint(change, error)}"
+        hint = self._hint(change, error).on(self._supervisor.config.name)
+        return f"'{change}' is unfinished: {error.message}; next: {hint}"
 
-    def _hint(self, change: Change, error: ClusterError) -> str:
+    def _hint(self, change: Change, error: ClusterError) -> Hint:
+        """The next command for a change that the supervisor keeps trying."""
         if without_quorum := recovery_hint(self._supervisor):
-            return without_quorum
-        hint = error.hint or "conclave wait healthy"
-        if hint == AS_ROOT:
-            verb = "remove" if change.command == "remove" else "replace"
-            hint = f"conclave {verb} {change.node} --user root"
-        return for_cluster(self._supervisor.config.name, hint)
+            return Hint(without_quorum)
+        # The reader may not have run a command, and another `add` would add another node.
+        if error.advice == AS_ROOT:
+            method = "remove" if change.command == "remove" else "replace"
+            return command(method, change.node, user="root")
+        return error.advice or command("wait", "healthy")
 
     def _on_event(self, event: Event) -> None:
         """A node that was leaving or joining may have no vote, so its exit must not fail `up`.
@@ -206,7 +208,7 @@ class Controller:
         """The members are not listed again after a step, because the leader may have left."""
         name, members, steps = change.node, dict(actual.members), self.steps
         while True:
-            step = next_step(change, await steps.observe(name, Actual(members)))
+            step = next_step(change, await self._provisioner.observe(name, Actual(members)))
             node = self._supervisor.nodes.get(name)
             match step:
                 case Step.REMOVE:
@@ -231,7 +233,7 @@ class Controller:
                     report(f"'{change}' is complete", 0)
                     return
                 case _:
-                    raise steps.down_error(name)
+                    raise self._provisioner.down_error(name)
 
     async def _remove(self, member_id: int, node: Node | None, deadline: Deadline) -> None:
         """A removed leader costs the clients an election timeout, which only a drill may want."""
@@ -246,8 +248,8 @@ class Controller:
 
     async def _join(self, name: str, deadline: Deadline) -> int:
         """Add a learner and its node; returns its ID."""
-        self.steps.prepare(name)
-        peer_url = self.steps.peer_url(name)
+        self._provisioner.prepare(name)
+        peer_url = self._provisioner.peer_url(name)
         self._supervisor.joining = name
         try:
             member_id = await self._requests.ask(
@@ -255,7 +257,7 @@ class Controller:
             )
         finally:
             self._supervisor.joining = None
-        self.steps.admit(name, member_id)
+        self._provisioner.admit(name, member_id)
         return member_id
 
     async def promote(self, node: Node, deadline: Deadline) -> None:
@@ -271,7 +273,7 @@ class Controller:
                 )
         except NotReady as error:
             if down:
-                error.hint = f"conclave start {node.name}"
+                error.advice = command("start", node.name)
             raise
         await self._supervisor.until(
             lambda: not node.learner, left_ms(deadline), f"waiting for {node.name} to be promoted"

@@ -17,65 +17,83 @@ from shlex import quote
 from conclave.cluster.members.rules.inspection import Inspection, Store
 from conclave.cluster.members.rules.member import Member
 from conclave.cluster.model.errors import ClusterError, Conflict
-from conclave.wording import command_for
+from conclave.cluster.model.hints import Hint, again, command, separated, then
 
 
-def may_start(member: Member, cluster: str, *, with_new_store: bool = False) -> ClusterError | None:
+def may_start(
+    member: Member, _cluster: str = "", /, *, with_new_store: bool = False
+) -> ClusterError | None:
     """The refusal to start an inspected member; None = it may start.
 
     Args:
-        cluster: the name for hints.
+        _cluster: unused, because a hint gets its cluster later. Leave it out.
         with_new_store: an operation gives it another store first.
     """
     found = member.inspection
     assert found is not None
-    if refusal := found.error or _against_mount(member, found.store, cluster, with_new_store):
+    # Nothing is known about a machine that does not respond.
+    if found.error:
+        return found.error
+    if refusal := _against_mount(member.name, found.store, with_new_store=with_new_store):
         return refusal
-    if refusal := _against_force(member.name, found) or found.defect:
+    if refusal := _against_force(member.name, found):
         return refusal
+    # The start would fail with any store.
+    if found.defect:
+        return found.defect
+    # The present store is set aside, so its contents do not matter.
     if with_new_store:
         return _against_new_store(member.name, found)
+    # The process refuses a wrong store itself, with a better reason.
     if found.checks_own_store:
         return None
+    # A store that cannot be read is trusted only if the member has just run with it.
     if found.store is None:
-        # A store that cannot be read is trusted only if the member has just run with it.
         return None if found.is_running or member.is_intended else found.store_error
-    return _against_store(member, found.store, cluster) or found.present_store_defect
+    if refusal := _against_store(member, found.store):
+        return refusal
+    return found.present_store_defect
 
 
 def loss_of(member: Member) -> str | None:
-    """The evidence that a member's store is lost; None = there is none.
-
-    An empty directory alone is no evidence, because a disk may not be mounted there.
-    """
+    """The evidence that a member's store is lost; None = there is none."""
     store = member.inspection.store if member.inspection else None
-    if store is None or store.missing_mount or _doubt(store):
+    if store is None:
         return None
-    is_left_out = store.expected_ids is not None and store.new_member_id == store.expected_ids[1]
-    return _gap(member, store) or (_stranger(store) if is_left_out else None) or store.damage
+    # An empty directory alone is no evidence, because a disk may not be mounted there.
+    if store.missing_mount or _doubt(store):
+        return None
+    if gap := _gap(member, store):
+        return gap
+    # Other IDs may come from a wrong directory. They prove a loss only if an operation has made a
+    # new store for this member, and has not put it in place.
+    was_left_out = store.expected_ids is not None and store.new_member_id == store.expected_ids[1]
+    if was_left_out and (stranger := _stranger(store)):
+        return stranger
+    return store.damage
 
 
-def _against_mount(
-    member: Member, store: Store | None, cluster: str, with_new_store: bool
-) -> ClusterError | None:
-    if store is None or (mount := store.missing_mount) is None:
+def _against_mount(name: str, store: Store | None, *, with_new_store: bool) -> ClusterError | None:
+    if store is None or store.missing_mount is None:
         return None
+    # A person has removed the mount point, and so has given that disk up.
     if with_new_store and store.is_mount_given_up:
         return None
-    start, replace = (_command(cluster, verb, member) for verb in ("start", "replace"))
+    if_gone = "if that disk is gone, mount a new one there or remove the bare directory"
     return Conflict(
-        f"the disk of {member.name} is not mounted at {mount}",
-        hint=f"mount it, then {start}; if that disk is gone, mount a new one there or remove the "
-        f"bare directory, then {replace}",
+        f"the disk of {name} is not mounted at {store.missing_mount}",
+        hint=separated(
+            "; ", then("mount it", command("start", name)), then(if_gone, command("replace", name))
+        ),
     )
 
 
 def _against_force(name: str, found: Inspection) -> ClusterError | None:
     if found.forced_by is None:
         return None
-    hint = f"remove force-new-cluster from {name} ({found.forced_by}), then run the command again"
+    hint = then(f"remove force-new-cluster from {name} ({found.forced_by})", again())
     if not found.is_force_certain:
-        hint = (
+        hint = Hint(
             f"remove force-new-cluster and restart {name} once by hand, or give the target file a "
             "'settings' command that prints its flags"
         )
@@ -88,11 +106,13 @@ def _against_force(name: str, found: Inspection) -> ClusterError | None:
 def _against_new_store(name: str, found: Inspection) -> ClusterError | None:
     if (store := found.store) is None:
         return found.store_error
+    # The old log would stay in use beside the new database.
     if store.log_directory:
         return Conflict(
             f"cannot give {name} a new store: it has --wal-dir, which is not supported",
             hint="stop it, move its log to member/wal in its data directory, and remove the flag",
         )
+    # The same may happen if the log is in a directory that is not known.
     if store.has_database and not (store.has_log or store.is_log_place_known):
         return Conflict(
             f"cannot give {name} a new store: {_doubt(store)}",
@@ -102,12 +122,12 @@ def _against_new_store(name: str, found: Inspection) -> ClusterError | None:
     return found.new_store_defect
 
 
-def _against_store(member: Member, store: Store, cluster: str) -> ClusterError | None:
-    replace = _command(cluster, "replace", member)
+def _against_store(member: Member, store: Store) -> ClusterError | None:
+    replace = command("replace", member.name)
     if doubt := _doubt(store):
         return Conflict(
             f"the data of {member.name} was not found: {doubt}",
-            hint=f"look for it on its machine; if it is lost: {replace}",
+            hint=Hint("look for it on its machine; if it is lost: ", replace),
         )
     if gap := _gap(member, store):
         return Conflict(f"the data of {member.name} is gone: {gap}", hint=replace)
@@ -117,8 +137,13 @@ def _against_store(member: Member, store: Store, cluster: str) -> ClusterError |
         return Conflict(
             f"{member.name} was down when the other members went back, so it may have writes that "
             "they lack, and their data would diverge",
-            hint=f"to keep their data: {replace}; to keep its data: stop the others, rename the "
-            f"directory 'member' in their data directories, then {command_for(cluster, 'recover')}",
+            hint=Hint(
+                "to keep their data: ",
+                replace,
+                "; to keep its data: stop the others, rename the directory 'member' in their data "
+                "directories, then ",
+                command("recover"),
+            ),
         )
     return None
 
@@ -158,7 +183,3 @@ def _stranger(store: Store) -> str | None:
     if cluster_id != own_cluster_id:
         return f"{store.directory} has the data of another cluster, {cluster_id:x}"
     return f"{store.directory} has the data of member {member_id:x}, not {own_id:x}"
-
-
-def _command(cluster: str, verb: str, member: Member) -> str:
-    return command_for(cluster, f"{verb} {quote(member.name)}")

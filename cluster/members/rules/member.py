@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from typing import Literal, TypeAlias
 
 from conclave.cluster.members.rules.inspection import Inspection
+from conclave.cluster.model.hints import Hint
 
 Condition: TypeAlias = Literal[
     "healthy", "slow", "away", "starting", "unseen", "down", "lost", "corrupt", "foreign"
@@ -35,7 +36,7 @@ class Member:
     """A sentence about its problem, with its name."""
     is_intended: bool = False
     """A command or an injected fault has ended it."""
-    advice: str = ""
+    advice: Hint | str = ""
     """The commands for the cause of its absence, if that needs more than a start."""
     obstacle: str = ""
     """Why a start is of no use now; "" = it may be."""

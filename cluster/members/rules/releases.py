@@ -51,19 +51,28 @@ def adds_with_quorum(release: str) -> bool:
     return numbers_of(release) >= ADDS_WITH_QUORUM.get(minor_of(release), (3, 7))
 
 
-def check_change(who: str, new: str, current: tuple[int, ...], last: Iterable[str] = ()) -> None:
+def check_change(
+    who: str,
+    new: str,
+    current: tuple[int, ...],
+    last: Iterable[str] = (),
+    *,
+    has_started: bool = False,
+) -> None:
     """Check the release with which members would start.
 
     Args:
         who: the subject of the message.
         current: the cluster version.
         last: the releases with which the members have run last.
+        has_started: the one member already runs `new`.
 
     Raises:
         Conflict: it skips a minor or a required patch release, or goes back.
     """
     wanted = minor_of(new)
-    change = f"{who} would run etcd {new}, but the cluster is at {version_text(current)}"
+    subject = "it now runs" if has_started else f"{who} would run"
+    change = f"{subject} etcd {new}, but the cluster is at {version_text(current)}"
     if wanted > next_minor(current):
         raise Conflict(
             f"{change}, and an upgrade cannot skip a minor release",
@@ -78,7 +87,7 @@ def check_change(who: str, new: str, current: tuple[int, ...], last: Iterable[st
     oldest = min((each for each in map(numbers_of, last) if len(each) == 3), default=needed)
     if wanted > current and oldest < needed:
         raise Conflict(
-            f"{who} would run etcd {new}, but that upgrade needs {version_text(needed)} or later "
+            f"{subject} etcd {new}, but that upgrade needs {version_text(needed)} or later "
             f"on all members, and the oldest has {version_text(oldest)}",
             hint=f"upgrade all members to the latest etcd {version_text(current)} first",
         )

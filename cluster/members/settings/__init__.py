@@ -1,1 +1,5 @@
-"""Gives a running cluster other settings, one node at a time."""
+"""Gives the members of a running cluster other settings, or another release of etcd.
+
+reconfiguration   `up --rolling`, and the record of its intent
+upgrade           checks the release with which a member would start
+"""

@@ -14,16 +14,19 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
+from shlex import quote
 from typing import Any, Final
 
+from conclave.atomic_file import sync_path
 from conclave.cluster.directories.space import DiskLow, check_room
 from conclave.cluster.host.log_file import last_lines
+from conclave.cluster.host.ownership import inner_folder
+from conclave.cluster.host.places import read_json, write_json
 from conclave.cluster.host.refusal import refusal as disk_refusal
 from conclave.cluster.members.commands import Commands
 from conclave.cluster.members.registry import NodeRegistry
 from conclave.cluster.members.requests import Requests
 from conclave.cluster.members.rolling import Rolling
-from conclave.cluster.members.settings.settings_change import SettingsChange
 from conclave.cluster.members.settings.upgrade import check_release
 from conclave.cluster.members.transfers import Transfers
 from conclave.cluster.methods.cluster import Reconfigure
@@ -37,7 +40,16 @@ from conclave.cluster.model.errors import (
     StartFailed,
     WaitTimeout,
 )
-from conclave.cluster.model.hints import DEFRAG, NOSPACE, for_cluster
+from conclave.cluster.model.hints import (
+    DEFRAG,
+    NOSPACE,
+    Hint,
+    again,
+    command,
+    either,
+    separated,
+    then,
+)
 from conclave.cluster.model.reconfigured import Reconfigured
 from conclave.cluster.model.state import State
 from conclave.cluster.operations.caller import without_caller
@@ -53,6 +65,53 @@ from conclave.progress import report
 ALL_NODES: Final = RestartNodes(nodes=("all",), rolling=True)
 LOG_LINES: Final = 50
 UNCHANGED: Final = "the settings have not changed"
+
+
+class SettingsChange:
+    """The intent of a change that no node has worked with yet, in `saved/.settings.json`.
+
+    Afterwards `cluster.json` has the settings, and is the only record that the change needs: a new
+    supervisor starts all nodes with them. Only the holder of `supervisor.lock` writes the file.
+
+    Raises:
+        Conflict: the file is corrupt.
+        OSError: it cannot be read or written.
+    """
+
+    def __init__(self, paths: ClusterPaths, config: ClusterConfig) -> None:
+        """A field is left out if `config` no longer has its old value: `up` has set it since."""
+        self._path = paths.saved / ".settings.json"
+        self.settings: Mapping[str, Any] = {}
+        """The new values by field; empty = there is no intent."""
+        now = config.document()
+        try:
+            fields = read_json(self._path)["fields"].items()
+            self.settings = {name: new for name, (old, new) in fields if now[name] == old}
+        except (FileNotFoundError, NotADirectoryError):
+            return
+        except (ValueError, KeyError, TypeError, AttributeError) as error:
+            raise Conflict(
+                f"{self._path}, the record of a change of settings, is corrupt: {error}",
+                hint=then(f"rm {quote(str(self._path))}", again()),
+            ) from error
+        if not self.settings:
+            self.clear()
+
+    def record(self, config: ClusterConfig, settings: Mapping[str, Any]) -> None:
+        """Replace the intent. `config` has the old values."""
+        old = config.document()
+        inner_folder(self._path.parent)
+        sync_path(self._path.parent.parent)
+        fields = {name: [old[name], new] for name, new in settings.items()}
+        write_json(self._path, {"format": 1, "fields": fields})
+        self.settings = settings
+
+    def clear(self) -> None:
+        """Forget the intent."""
+        self.settings = {}
+        if self._path.exists():
+            self._path.unlink()
+            sync_path(self._path.parent)
 
 
 class Reconfiguration:
@@ -78,7 +137,7 @@ class Reconfiguration:
         self._intent = SettingsChange(paths, registry.config)
         self._is_spreading = False
         """`cluster.json` has new settings, and nodes may still run with the old ones."""
-        self._obstacle: ClusterError | None = None
+        self._error: ClusterError | None = None
         self._failed: Node | None = None
         """A later node that has not come back. No attempt restarts another one meanwhile."""
         commands.dispatcher.handle(Reconfigure, self._reconfigure)
@@ -87,8 +146,8 @@ class Reconfiguration:
         if not (self._intent.settings or self._is_spreading):
             return []
         text = "'up --rolling' is in progress"
-        if (error := self._obstacle) is not None:
-            hint = for_cluster(self._registry.config.name, error.hint or "conclave wait healthy")
+        if (error := self._error) is not None:
+            hint = (error.advice or command("wait", "healthy")).on(self._registry.config.name)
             text = f"'up --rolling' is unfinished: {error.message}; next: {hint}"
         return [Unfinished("reconfigure", text)]
 
@@ -99,11 +158,11 @@ class Reconfiguration:
         try:
             await self._change({})
         except DiskLow as error:
-            self._obstacle = error
+            self._error = error
         except (BadRequest, Conflict, StartFailed) as error:  # another attempt would fail too
             self._cancel(error)
         except ClusterError as error:
-            self._obstacle = self._obstacle if self._is_spreading else error
+            self._error = self._error if self._is_spreading else error
 
     async def _reconfigure(self, params: Reconfigure) -> Reconfigured:
         began_ms = self._supervisor.events.now_ms()
@@ -162,7 +221,7 @@ class Reconfiguration:
         if not supervisor.health.ready():
             raise Degraded(
                 supervisor.with_obstacles(f"{UNCHANGED}, because the cluster does not serve"),
-                hint="conclave health",
+                hint=command("health"),
             )
 
     async def _check_quota(self, quota_bytes: float) -> None:
@@ -171,8 +230,10 @@ class Reconfiguration:
                 raise Conflict(
                     f"the database of {node.name} has {size} bytes, so puts would fail with "
                     f"NOSPACE under a quota of {quota_bytes}",
-                    hint=f"use a larger quota, or discard old revisions first: "
-                    f"conclave compact && {DEFRAG}",
+                    hint=Hint(
+                        "use a larger quota, or discard old revisions first: ",
+                        separated(" && ", command("compact"), DEFRAG),
+                    ),
                 )
 
     async def _database_bytes(self, node: Node) -> int:
@@ -189,7 +250,7 @@ class Reconfiguration:
         """Commit the settings if a node works with them. Otherwise, nothing changes."""
         old, inherited = self._registry.config, self._intent.settings
         self._intent.record(old, differences(old, new))
-        self._obstacle = None
+        self._error = None
         rolling = self._rolling()
         node = rolling.first(self._live())
         try:
@@ -201,7 +262,7 @@ class Reconfiguration:
             else:
                 self._cancel(error)
             raise type(error)(
-                f"{UNCHANGED}: {node.name}: {error.message}", hint=error.hint
+                f"{UNCHANGED}: {node.name}: {error.message}", hint=error.advice
             ) from None
         try:
             with self._registry.trying(node.name, new):
@@ -222,7 +283,7 @@ class Reconfiguration:
             reason = f"{name} has failed with the new ones: {failure.message}"
         error = StartFailed(
             f"{UNCHANGED}, because {reason}",
-            hint=f"conclave logs {name}",
+            hint=command("logs", name),
             data={"log": log},
         )
         try:
@@ -255,7 +316,7 @@ class Reconfiguration:
             node = rolling.first(waiting)
             try:
                 await rolling.prepare(node)
-                self._obstacle = None
+                self._error = None
                 if node in self._outdated():  # else it has exited or restarted in the meantime
                     self._failed = node
                     await self._restart(rolling, node, restarted)
@@ -267,13 +328,13 @@ class Reconfiguration:
         self._finish()
 
     def _stuck(self, node: Node, error: ClusterError, restarted: Sequence[str]) -> PartlyDone:
-        name, hint = node.name, error.hint
+        name, hint = node.name, error.advice
         data: dict[str, object] = {"done": restarted, "failed": {name: error.message}}
         if not node.live:
-            hint = f"conclave start {name}, or conclave replace {name}"
+            hint = either(command("start", name), command("replace", name))
             data["log"] = last_lines(self._paths.log(name), LOG_LINES)
-        self._obstacle = ClusterError(f"{name}: {error.message}", hint=hint)
-        text = f"{self._obstacle.message}; the new settings are remembered"
+        self._error = ClusterError(f"{name}: {error.message}", hint=hint)
+        text = f"{self._error.message}; the new settings are remembered"
         if waiting := [each.name for each in self._outdated()]:
             text += f", and the supervisor restarts {' '.join(waiting)} as soon as that is safe"
         else:
@@ -286,12 +347,12 @@ class Reconfiguration:
         restarted.append(node.name)
 
     def _finish(self) -> None:
-        self._is_spreading, self._obstacle, self._failed = False, None, None
+        self._is_spreading, self._error, self._failed = False, None, None
         self._supervisor.events.append("change.finished", command="reconfigure")
 
     def _cancel(self, error: ClusterError) -> None:
         if self._intent.settings and not self._supervisor.closing:
-            self._obstacle = None
+            self._error = None
             self._intent.clear()
             events = self._supervisor.events
             events.append("change.cancelled", command="reconfigure", reason=error.message)
@@ -322,11 +383,10 @@ class Reconfiguration:
             )
         if restarted and (down := [node.name for node in nodes if not node.live]):
             warnings += [f"{each} is down, and gets the settings when it starts" for each in down]
-        alarms = [
-            e["text"] for e in self._supervisor.health.look()["reasons"] if e["code"] == "alarm"
-        ]
-        if "quota_backend_bytes" in changed and any("NOSPACE" in text for text in alarms):
-            hint = for_cluster(name, "conclave alarm disarm", others_run=True)
+        reasons = self._supervisor.health.look()["reasons"]
+        is_full = any(each.get("alarm") == "NOSPACE" for each in reasons)
+        if "quota_backend_bytes" in changed and is_full:
+            hint = command("alarm.disarm").on(name)
             warnings.append(f"{NOSPACE}; to accept them with the new quota: {hint}")
         return warnings
 

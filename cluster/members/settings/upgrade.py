@@ -14,12 +14,18 @@ SETTLE_S: Final = 5.0
 
 
 async def check_release(
-    requests: Requests, last: Mapping[str, str], names: Collection[str], new: str | None
+    requests: Requests,
+    last: Mapping[str, str],
+    names: Collection[str],
+    new: str | None,
+    *,
+    has_started: bool = False,
 ) -> None:
     """Check the release with which some members would start. An unknown one passes.
 
     Args:
         last: the release with which each member of the cluster has run last.
+        has_started: the one member already runs `new`.
 
     Raises:
         Conflict: as `check_change`.
@@ -37,4 +43,4 @@ async def check_release(
     # A member that has already run that release may do so again.
     is_upgraded = all(minor_of(last.get(name, "")) == wanted for name in names)
     who = next(iter(names)) if len(names) == 1 else "the nodes"
-    check_change(who, new, current, () if is_upgraded else last.values())
+    check_change(who, new, current, () if is_upgraded else last.values(), has_started=has_started)

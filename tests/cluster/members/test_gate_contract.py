@@ -13,7 +13,7 @@ CALLERS = {
     "drivers/machines/driver.py": "a driver",
     "drivers/local/placement.py": "all stores are replaced, and each process checks its own",
     "daemon/startup.py": "`up`; each process checks its store",
-    "daemon/daemon.py": "`down`",
+    "daemon/shutdown.py": "`down`",
 }
 
 
@@ -32,3 +32,11 @@ def test_only_the_gate_and_the_drivers_start_and_stop_members():
     }
 
     assert found == CALLERS.keys()
+
+
+def test_no_driver_calls_the_gate_for_a_membership_change():
+    """`members.changes.steps` does, so the calls go only from `members` to `drivers`."""
+    files = (CLUSTER / "drivers").rglob("*.py")
+    users = {path.name for path in files if "members.gate import" in path.read_text()}
+
+    assert users == {"wiring.py", "placement.py"}

@@ -8,8 +8,7 @@ import tarfile
 import pytest
 
 from conclave.cluster.drivers.last_seen import LastSeen
-from conclave.cluster.drivers.machines.archive import unpack
-from conclave.cluster.drivers.machines.control import Control
+from conclave.cluster.drivers.machines.control import Control, unpack
 from conclave.cluster.drivers.machines.inspector import Inspector
 from conclave.cluster.engine.etcd_log import ids_in, read_ids, write_seed
 from conclave.cluster.engine.external.machine import Machine

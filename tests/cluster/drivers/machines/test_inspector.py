@@ -50,7 +50,7 @@ class Host:
         return Member(name="a", inspection=found)
 
     def refusal(self, *settings, with_new_store=False, **commands):
-        found = may_start(self.member(*settings, **commands), "c", with_new_store=with_new_store)
+        found = may_start(self.member(*settings, **commands), with_new_store=with_new_store)
         return found and found.message
 
     def filled(self, text):

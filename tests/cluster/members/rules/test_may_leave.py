@@ -8,6 +8,7 @@ from conclave.cluster.members.rules.may_leave import may_leave
 from conclave.cluster.members.rules.member import Member
 from conclave.cluster.members.rules.releases import check_change
 from conclave.cluster.model.errors import Conflict
+from conclave.cluster.model.hints import command
 
 
 def members(conditions, release=None):
@@ -21,23 +22,23 @@ def members(conditions, release=None):
 def test_no_absence_leaves_the_voters_without_a_quorum(size):
     for others in product(("healthy", "down", "away"), repeat=size - 1):
         cluster, serving = members(("healthy", *others)), others.count("healthy")
-        assert (may_leave("a", cluster, "restart", "c") is None) is (2 * serving > size)
-        assert (may_leave("a", cluster, "removal", "c") is None) is (2 * serving > size - 1)
+        assert (may_leave("a", cluster, "restart") is None) is (2 * serving > size)
+        assert (may_leave("a", cluster, "removal") is None) is (2 * serving > size - 1)
 
 
 def test_member_that_is_down_may_restart_without_a_quorum():
-    assert may_leave("a", members(["down", "down", "healthy"]), "restart", "c") is None
+    assert may_leave("a", members(["down", "down", "healthy"]), "restart") is None
 
 
 def test_removal_needs_a_quorum_that_commits_it():
-    assert may_leave("a", members(["healthy", "healthy"]), "removal", "c") is None
-    assert "requires 2" in may_leave("a", members(["down", "healthy"]), "removal", "c").message
+    assert may_leave("a", members(["healthy", "healthy"]), "removal") is None
+    assert "requires 2" in may_leave("a", members(["down", "healthy"]), "removal").message
 
 
 def test_refusal_names_the_start_of_those_that_are_down():
-    found = may_leave("a", members(["healthy", "down", "healthy"]), "replacement", "prod")
+    found = may_leave("a", members(["healthy", "down", "healthy"]), "replacement")
 
-    assert found.hint == "conclave start b -c prod"
+    assert found.advice == command("start", "b")
 
 
 @pytest.mark.parametrize(
@@ -55,7 +56,7 @@ def test_member_is_not_removed_if_etcd_would_refuse_its_successor(
 ):
     cluster = members(conditions.split(), release)
 
-    assert (may_leave(names, cluster, "replacement", "c", runs_etcd=True) is None) is is_allowed
+    assert (may_leave(names, cluster, "replacement", runs_etcd=True) is None) is is_allowed
 
 
 @pytest.mark.parametrize(

@@ -21,7 +21,7 @@ def member(store=WHOLE, *, voter=True, is_intended=False, **found):
 
 
 def refusal(each, **options):
-    found = may_start(each, "prod", **options)
+    found = may_start(each, **options)
     return found and found.message
 
 

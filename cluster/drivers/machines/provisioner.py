@@ -1,7 +1,6 @@
-"""The steps of `replace` on a connected cluster. Implements `members.steps.Steps`.
+"""The `Provisioner` for `replace` on a connected cluster.
 
-    RETIRE   stop the process of the removed member
-    START    set its store aside, put a *seed* into its place, and start it
+Before the new learner starts, the old store is set aside, and a *seed* is put into its place.
 
 A seed is a WAL that has only the IDs of the cluster and the new learner. With any WAL, etcd ignores
 `--initial-cluster` and `--initial-cluster-state`. So the user's flags stay as they are, and cannot
@@ -12,6 +11,8 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -25,10 +26,10 @@ from conclave.cluster.engine.external.tracker import REFRESH_MS
 from conclave.cluster.engine.external.view import database_of
 from conclave.cluster.host.deadline import Deadline
 from conclave.cluster.members.changes.next_step import Actual, Progress
-from conclave.cluster.members.changes.steps import STARTS_MAX, Steps
-from conclave.cluster.members.gate import Gate
+from conclave.cluster.members.changes.steps import STARTS_MAX, Provisioner, StoreUnusedError
 from conclave.cluster.members.rules.inspection import Inspection
 from conclave.cluster.model.errors import ClusterError, StartFailed
+from conclave.cluster.model.hints import command, then
 from conclave.cluster.resources.aside import place_name
 from conclave.cluster.supervisor.supervisor import Supervisor
 
@@ -36,15 +37,16 @@ REMOVED: Final = -1
 """Stands for the ID of a removed member whose process may still run."""
 
 
-class MachineSteps(Steps):
-    """The steps of one cluster."""
+class MachineProvisioner(Provisioner):
+    """The new member runs on the machine of the old one."""
+
+    needs_stop = True
 
     def __init__(
-        self, supervisor: Supervisor, engine: ConnectedEngine, gate: Gate, driver: MachineDriver
+        self, supervisor: Supervisor, engine: ConnectedEngine, driver: MachineDriver
     ) -> None:
         self._supervisor = supervisor
         self._engine = engine
-        self._gate = gate
         self._driver = driver
         self._stopped: set[str] = set()
         """The names that have no member, and whose process this supervisor has stopped."""
@@ -55,8 +57,11 @@ class MachineSteps(Steps):
     def peer_url(self, name: str) -> str:
         return self._engine.peer_url(name)
 
-    async def check(self, name: str) -> None:
-        found = await self._gate.check_start(name, with_new_store=True)
+    def can_inspect(self, name: str) -> bool:
+        return True
+
+    def check_room(self, name: str, found: Inspection | None) -> None:
+        assert found is not None
         others = [each for each, _ in self._engine.view.seen.values() if each.responds]
         check_space(name, found, max((database_of(each)[1] for each in others), default=0))
 
@@ -89,51 +94,56 @@ class MachineSteps(Steps):
         return "catching-up" if found.is_running and has_store else "startable"
 
     async def retire(self, name: str) -> None:
-        await self._gate.stop(name, 0)
         self._stopped.add(name)
 
     def admit(self, name: str, member_id: int) -> None:
         """The polls find the new member, and name it by its peer URL."""
 
-    async def start(self, name: str, deadline: Deadline) -> None:
+    async def id_for_seed(self, name: str) -> int | None:
         member_id = self._engine.view.member(name).id
-        if store_of(await self._driver.look(name)).member_id != member_id:
-            if (await self._gate.check_start(name, with_new_store=True)).is_running:
-                await self._gate.stop(name, 0)  # its machine has restarted since `retire`
-            with TemporaryDirectory() as directory:
-                store = Path(directory, "member")
-                await asyncio.to_thread(write_seed, store, self._engine.cluster_id, member_id)
-                await self._driver.send_store(name, store)
-            await self._driver.control(name).swap(place_name("replace"))
-        await self._counting(name, deadline, launches=True)
+        if store_of(await self._driver.look(name)).member_id == member_id:
+            return None
+        return member_id
 
-    async def catch_up(self, name: str, deadline: Deadline) -> None:
-        await self._counting(name, deadline, launches=False)
+    async def put_seed(self, name: str, member_id: int) -> None:
+        with TemporaryDirectory() as directory:
+            store = Path(directory, "member")
+            await asyncio.to_thread(write_seed, store, self._engine.cluster_id, member_id)
+            await self._driver.send_store(name, store)
+        await self._driver.control(name).swap(place_name("replace"))
 
-    async def _counting(self, name: str, deadline: Deadline, *, launches: bool) -> None:
-        """Wait for the learner, and count its failures."""
+    @contextmanager
+    def counting_failures(self, name: str) -> Iterator[None]:
         member_id = self._engine.view.member(name).id
-
-        async def check_store(found: Inspection) -> None:
-            if not (store := store_of(found)).has_database:  # it may be a cluster of its own
-                await self._gate.stop(name, 0)
-                self._failures[member_id] = STARTS_MAX
-                raise StartFailed(
-                    f"it does not use {store.directory}, so it was stopped",
-                    hint=self._engine.check_hint,
-                )
-
         try:
-            if launches:
-                await self._gate.start(name)
-            await self._driver.await_service(name, lambda: False, deadline, check_store)
+            yield
+        except StoreUnusedError as unused:
+            self._failures[member_id] = STARTS_MAX  # another start would end in the same way
+            text = self._last_failure[name] = (
+                f"it does not use {unused.directory}, so it was stopped"
+            )
+            raise StartFailed(text, hint=self._engine.check_hint) from None
         except StartFailed as error:
             self._failures[member_id] += 1
             self._last_failure[name] = error.message
             raise
 
+    async def await_start(self, name: str, deadline: Deadline) -> None:
+        """Only its response shows that the learner runs, and then it also has data."""
+        await self.catch_up(name, deadline)
+
+    async def catch_up(self, name: str, deadline: Deadline) -> None:
+        await self._driver.await_service(name, lambda: False, deadline, _check_store_is_used)
+
     def down_error(self, name: str) -> ClusterError:
         return ClusterError(
             f"the new member is down: {self._last_failure[name]}",
-            hint=f"remove the cause on its machine, then conclave replace {name}",
+            hint=then("remove the cause on its machine", command("replace", name)),
         )
+
+
+def _check_store_is_used(found: Inspection) -> None:
+    """etcd creates its database as soon as it opens the seed."""
+    store = store_of(found)
+    if not store.has_database:
+        raise StoreUnusedError(store.directory)

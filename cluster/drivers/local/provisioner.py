@@ -1,20 +1,19 @@
-"""The steps of a membership change for the members that the supervisor runs."""
+"""The `Provisioner` for the members that the supervisor runs."""
 
 from __future__ import annotations
 
-from contextlib import suppress
 from dataclasses import replace
-from typing import Final
 
 from conclave.cluster.directories.space import check_room
 from conclave.cluster.drivers.local.retirement import Retirement
 from conclave.cluster.host.deadline import Deadline
 from conclave.cluster.members.changes.next_step import Actual, Progress
-from conclave.cluster.members.changes.steps import STARTS_MAX, Steps
-from conclave.cluster.members.gate import Gate
+from conclave.cluster.members.changes.steps import STARTS_MAX, Provisioner
 from conclave.cluster.members.registry import NodeRegistry
-from conclave.cluster.members.requests import COMING, Requests
+from conclave.cluster.members.requests import COMING
+from conclave.cluster.members.rules.inspection import Inspection
 from conclave.cluster.model.errors import ClusterError
+from conclave.cluster.model.hints import command, either, then
 from conclave.cluster.model.state import DOWN, State
 from conclave.cluster.process.restart_policy import ExitClass
 from conclave.cluster.supervisor.donor import choose_donor
@@ -22,31 +21,27 @@ from conclave.cluster.supervisor.supervisor import Supervisor
 from conclave.cluster.supervisor.table import Node
 from conclave.store.space import size_of_tree
 
-DONOR_S: Final = 2.0
 
+class NodeProvisioner(Provisioner):
+    """A new node gets an empty directory, and a port from the registry."""
 
-class NodeSteps(Steps):
+    needs_stop = False
+
     def __init__(
-        self,
-        supervisor: Supervisor,
-        gate: Gate,
-        registry: NodeRegistry,
-        retirement: Retirement,
-        requests: Requests,
+        self, supervisor: Supervisor, registry: NodeRegistry, retirement: Retirement
     ) -> None:
         self._supervisor = supervisor
-        self._gate = gate
         self._registry = registry
         self._retirement = retirement
-        self._requests = requests
 
     def peer_url(self, name: str) -> str:
         return self._registry.peer_url(name)
 
-    async def check(self, name: str) -> None:
+    def can_inspect(self, name: str) -> bool:
+        return name in self._supervisor.nodes
+
+    def check_room(self, name: str, found: Inspection | None) -> None:
         """The smallest store is the estimate for the new node's copy of the data."""
-        if name in self._supervisor.nodes:
-            await self._gate.check_start(name, with_new_store=True)
         stores = [node.database for node in self._supervisor.nodes.serving if node.database]
         if stores:
             data = stores[0].parent.parent
@@ -69,17 +64,8 @@ class NodeSteps(Steps):
     def admit(self, name: str, member_id: int) -> None:
         self._supervisor.admit(self._registry.add(name, member_id))
 
-    async def start(self, name: str, deadline: Deadline) -> None:
-        """A copy is usable only if the donor's files have the new member. The donor writes that
-        change with its next entry."""
-        node = self._supervisor.nodes[name]
-        if donor := choose_donor(self._supervisor, node):
-            with suppress(ClusterError):  # the node then gets records
-                await self._requests.ask(
-                    lambda members, _: members.commit_write(donor.direct_endpoint, DONOR_S),
-                    deadline,
-                )
-        await self._gate.start(name)
+    def donor(self, name: str) -> Node | None:
+        return choose_donor(self._supervisor, self._supervisor.nodes[name])
 
     async def catch_up(self, name: str, deadline: Deadline) -> None:
         node = self._supervisor.nodes[name]
@@ -94,9 +80,9 @@ class NodeSteps(Steps):
         node = self._supervisor.nodes.get(name)
         ended = node.exit if node else None
         reason = (ended["detail"] or ended["reason"]) if ended else "it could not be forked"
-        hint = f"conclave replace {name}, or conclave remove {name}"
+        hint = either(command("replace", name), command("remove", name))
         if ended and ended["reason"] == ExitClass.STORAGE.value:
-            hint = f"free space or repair the disk, then conclave replace {name}"
+            hint = then("free space or repair the disk", command("replace", name))
         return ClusterError(f"the new node is down: {reason}", hint=hint)
 
 
