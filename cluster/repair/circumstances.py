@@ -21,17 +21,21 @@ class Circumstances:
     """By directory."""
 
     def worst(self, other: Circumstances) -> Circumstances:
-        """What both have."""
-        free = {**self.free_bytes, **other.free_bytes}
-        least = {key: min(size, self.free_bytes.get(key, size)) for key, size in free.items()}
-        return Circumstances(self.available & other.available, least)
+        """Keep what is available in both, and the smaller free space of each directory."""
+        least = dict(self.free_bytes)
+        for directory, size in other.free_bytes.items():
+            least[directory] = min(size, least.get(directory, size))
+        return Circumstances(self.available.intersection(other.available), least)
 
     def has_more_room_than(self, earlier: Circumstances) -> bool:
-        return any(
-            self.free_bytes.get(key, 0) > GROWTH * size + GROWTH_BYTES_MIN
-            for key, size in earlier.free_bytes.items()
-        )
+        """Free space changes all the time, so only a clear growth counts."""
+        for directory, earlier_bytes in earlier.free_bytes.items():
+            if self.free_bytes.get(directory, 0) > GROWTH * earlier_bytes + GROWTH_BYTES_MIN:
+                return True
+        return False
 
     def is_better_than(self, earlier: Circumstances) -> bool:
         """Whether anything has improved, even if something else has become worse."""
-        return bool(self.available - earlier.available) or self.has_more_room_than(earlier)
+        if any(each not in earlier.available for each in self.available):
+            return True
+        return self.has_more_room_than(earlier)

@@ -62,27 +62,41 @@ class Ledger(msgspec.Struct, kw_only=True):
             self.write(path)
 
     def is_paused(self, now_s: float) -> bool:
-        return self.paused and (self.paused_until is None or now_s < self.paused_until)
+        if not self.paused:
+            return False
+        return self.paused_until is None or now_s < self.paused_until
 
     def count(self, step: Step, now_s: float) -> int:
-        """The attempts that count toward the step's limit."""
+        """The attempts that count toward the step's limit: those since its last recovery."""
         since_s = self.recovered.get(step.id, -inf)
-        return sum(each >= since_s for each in self._recent(step, now_s))
+        return len([each for each in self._recent(step.id, now_s) if each >= since_s])
 
-    def _recent(self, step: Step, now_s: float) -> list[float]:
-        return [each for each in self.attempts.get(step.id, ()) if now_s - each < PERIOD_S]
+    def _recent(self, step_id: str, now_s: float) -> list[float]:
+        return [each for each in self.attempts.get(step_id, ()) if now_s - each < PERIOD_S]
 
     def is_at_limit(self, step: Step, now_s: float) -> bool:
-        if step.id in self.abandoned or len(self._recent(step, now_s)) >= ALL_ATTEMPTS_MAX:
+        # The passing of time alone does not give an abandoned step all of its attempts again.
+        if step.id in self.abandoned:
+            return True
+        # Each recovery begins the count anew, so a cause that comes and goes needs its own limit.
+        if len(self._recent(step.id, now_s)) >= ALL_ATTEMPTS_MAX:
             return True
         return self.count(step, now_s) >= ATTEMPTS_MAX.get(step.action, USUAL_ATTEMPTS_MAX)
 
     def may_retry(self, step: Step, now_s: float, *, has_improved: bool) -> bool:
         """Whether a step at its limit gets one more attempt."""
-        recent = self._recent(step, now_s)
-        if len(recent) >= ALL_ATTEMPTS_MAX or not (has_improved or step.id in self.errors):
+        recent = self._recent(step.id, now_s)
+        if len(recent) >= ALL_ATTEMPTS_MAX:
             return False
-        return now_s - max(recent, default=-inf) >= (EARLY_RETRY_S if has_improved else RETRY_S)
+        waited_s = now_s - max(recent, default=-inf)
+        # The cause of its failure may be gone.
+        if has_improved:
+            return waited_s >= EARLY_RETRY_S
+        # Not every cause of a failure can be observed.
+        if step.id in self.errors:
+            return waited_s >= RETRY_S
+        # The step succeeds, and the problem returns. Another attempt would end in the same way.
+        return False
 
     def note_recovery(self, step: Step) -> None:
         """The last attempt was a retry, and has succeeded."""
@@ -91,11 +105,20 @@ class Ledger(msgspec.Struct, kw_only=True):
 
     def note_attempt(self, step: Step, now_s: float) -> None:
         self.attempts.setdefault(step.id, []).append(now_s)
-        recent = {k: [e for e in all_ if now_s - e < PERIOD_S] for k, all_ in self.attempts.items()}
-        self.attempts = {key: times for key, times in recent.items() if times}
-        kept = {*self.attempts, *self.abandoned} - {step.id}
-        self.errors = {key: error for key, error in self.errors.items() if key in kept}
-        self.recovered = {key: at_s for key, at_s in self.recovered.items() if key in self.attempts}
+        self.errors.pop(step.id, None)  # this attempt has not failed yet
+        self._prune(now_s)
+
+    def _prune(self, now_s: float) -> None:
+        """Drop what no limit needs any more, so that the file stays small."""
+        recent = {step_id: self._recent(step_id, now_s) for step_id in self.attempts}
+        self.attempts = {step_id: times for step_id, times in recent.items() if times}
+        for step_id in list(self.errors):
+            # The alert of an abandoned step shows its error for as long as the problem lasts.
+            if step_id not in self.attempts and step_id not in self.abandoned:
+                del self.errors[step_id]
+        for step_id in list(self.recovered):
+            if step_id not in self.attempts:
+                del self.recovered[step_id]
 
     def forget(self, step_id: str) -> None:
         """Allow a step that was abandoned all of its attempts again."""

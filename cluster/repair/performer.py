@@ -1,42 +1,52 @@
-"""Performs the steps of a repair with the usual commands, so they have the usual checks."""
+"""Performs the steps of a repair with the usual methods, so they have the usual checks."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
-from typing import Any, Literal
+from typing import TYPE_CHECKING, Any, Final, Literal
 
 from conclave.cluster.backups.schedule.schedule import BackupSchedule, text_of
-from conclave.cluster.model.errors import ClusterError, Stopping
-from conclave.cluster.model.hints import for_cluster
+from conclave.cluster.host.deadline import Deadline
+from conclave.cluster.members.commands import Commands
+from conclave.cluster.methods.data import Compact, Disarm
+from conclave.cluster.methods.members import Replace
+from conclave.cluster.methods.method import Method
+from conclave.cluster.methods.nodes import Defrag, Start, Transfer
+from conclave.cluster.model.errors import ClusterError, Interrupted, Stopping
+from conclave.cluster.model.hints import command
 from conclave.cluster.model.repair import PerformedStep
-from conclave.cluster.repair.history import save_history
 from conclave.cluster.repair.plan.choice import Step
 from conclave.cluster.repair.plan.hints import Hints
 from conclave.cluster.repair.plan.situation import Situation
 from conclave.cluster.repair.stops import Stops
-from conclave.cluster.supervisor.supervisor import Supervisor
 from conclave.progress import report
 
-Call = Callable[[str, Mapping[str, Any]], Awaitable[Mapping[str, Any]]]
-"""Runs a management command."""
+if TYPE_CHECKING:
+    from conclave.cluster.backups.schedule.before_compaction import SavedHistory
+
+IDLE_MS: Final = 5_000
+"""A destination of backups that makes no progress for this long counts as away."""
+LAST_RESORT_IDLE_MS: Final = 60_000
+"""The same, after this machine has refused the snapshot too."""
 
 
 def batch_of(steps: Sequence[Step], now: Situation) -> list[Step]:
-    """The first step, and those that cannot complete without each other. A started member may need
-    the others for a quorum, and a real etcd adds no member while a lost one remains."""
-    lost = {each.name for each in now.members if each.condition == "lost"}
+    """The first step, and those without which it cannot complete."""
     first = steps[0]
+    # A started member may need the others for a quorum.
     if first.action == "start":
         return [each for each in steps if each.action == "start"]
+    # A real etcd adds no member while a lost one remains.
+    lost = [each.name for each in now.members if each.condition == "lost"]
     if first.action == "replace" and first.node in lost and now.runs_etcd:
         return [each for each in steps if each.action == "replace" and each.node in lost]
     return [first]
 
 
 class Performer:
-    """The steps of one cluster. A caller holds `lock` from its look to the end of its step.
+    """The steps of one cluster. A caller holds `lock` from its assessment to the end of its step.
 
     A start needs no lock, because the step that has it may be waiting for that member.
 
@@ -45,34 +55,35 @@ class Performer:
     """
 
     def __init__(
-        self,
-        supervisor: Supervisor,
-        call: Call,
-        backups: BackupSchedule,
-        stops: Stops,
-        is_busy: Callable[[], bool],
+        self, commands: Commands, backups: BackupSchedule, stops: Stops, is_busy: Callable[[], bool]
     ) -> None:
-        self._supervisor = supervisor
-        self._call = call
+        self._supervisor = commands.supervisor
+        self._engine = commands.engine
+        self._dispatcher = commands.dispatcher
         self._backups = backups
         self._stops = stops
         self.is_busy = is_busy
         self.lock = asyncio.Lock()
-        self.starting: set[str | None] = set()
+        self.starting: set[str] = set()
         """The members whose start is being performed."""
 
-    def start_obstacle(self, step: Step, now: Situation) -> str | None:
+    def why_not_start(self, step: Step, now: Situation) -> str | None:
         """Why the member of a start is in the hands of another command; None = it is not."""
+        # Its store may be about to move.
         if self._supervisor.stores_in_use:
             return "a recovery or a restore is unfinished"
         if step.node in self.starting:
             return "another repair is starting it"
+        # The other reasons last only while a command or an operation runs.
         if not self.is_busy():
             return None
+        # That command starts it again.
         if step.node is not None and step.node in self._stops:
             return "a running command has stopped it"
-        if now.unfinished and all(each.name != step.node for each in now.voters):
-            return now.unfinished  # a change of the members starts its own learner
+        # A change of the members starts its own learner.
+        is_voter = any(each.name == step.node for each in now.voters)
+        if now.unfinished and not is_voter:
+            return now.unfinished
         return None
 
     async def perform(
@@ -83,71 +94,126 @@ class Performer:
         Raises:
             Stopping: the cluster is being stopped.
         """
-        events, name = self._supervisor.events, self._supervisor.config.name
+        events = self._supervisor.events
         self._supervisor.check_not_stopping()
         for step in batch:
             facts = {"action": step.action, "by": by, "evidence": step.finding}
             events.append("repair.started", step.node, **facts)
         report(", ".join(step.id for step in batch), 0)
-        began_ms, snapshot, failure = events.now_ms(), "", None
-        starting = {each.node for each in batch if each.action == "start"}
-        self.starting |= starting
+        began_ms = events.now_ms()
+        snapshot: str | None = None
+        failure: ClusterError | None = None
+        starting = [each.node for each in batch if each.action == "start" and each.node]
+        self.starting.update(starting)
         try:
             if batch[0].action == "compact":
-                saved = await save_history(self._backups)
+                saved = await _save_history(self._backups)
                 snapshot = saved["path"]
+                assert saved["revision"] > 0  # 0 would stand for the latest revision
                 # Clients may have written since, and those revisions are in no snapshot.
-                await self._call("compact", {"revision": saved["revision"]})
-            await self._run(batch, now)
+                await self._send(Compact(revision=saved["revision"]))
+            await self._act(batch, now)
         except Stopping:
             raise
         except ClusterError as error:
             failure = error
         except OSError as error:
-            failure = ClusterError(str(error), hint="conclave doctor")
+            failure = ClusterError(str(error), hint=command("doctor"))
         finally:
-            self.starting -= starting
-        ms, results = round(events.now_ms() - began_ms, 3), list[PerformedStep]()
-        for step in batch:
-            reason, document = _error_of(step, failure), Hints(now, name).document(step)
-            if reason and failure and failure.hint:
-                document["hint"] = for_cluster(name, failure.hint)
-            results.append({**document, "ms": ms, "snapshot": snapshot, "error": reason})
-            facts = {"action": step.action, "snapshot": snapshot, "reason": reason}
-            kind = "repair.failed" if reason else "repair.finished"
-            events.append(kind, step.node, **{k: v for k, v in facts.items() if v}, ms=ms)
-        return results
+            self.starting.difference_update(starting)
+        ms = round(events.now_ms() - began_ms, 3)
+        return [self._record(step, now, ms, snapshot, failure) for step in batch]
 
-    async def _run(self, batch: Sequence[Step], now: Situation) -> None:
-        step, nodes = batch[0], [each.node for each in batch]
+    async def _act(self, batch: Sequence[Step], now: Situation) -> None:
+        step = batch[0]
+        nodes = tuple(each.node for each in batch if each.node)
         match step.action:
             case "start":
-                await self._call("start", {"nodes": nodes})
+                await self._send(Start(nodes=nodes))
             case "replace":
                 if now.leader in nodes:  # its removal would cost an election timeout
                     with suppress(ClusterError):
-                        await self._call("transfer", {"to": _healthiest(now)})
-                await self._call("replace", {"nodes": nodes})
+                        await self._send(Transfer(to=_healthiest_voter(now)))
+                await self._send(Replace(nodes=nodes))
             case "transfer":
-                await self._call("transfer", {"to": step.successor})
+                await self._send(Transfer(to=step.successor))
             case "disarm":
-                await self._call("alarm.disarm", {"force": now.has_corrupt_alarm})
+                await self._send(Disarm(force=now.has_corrupt_alarm))
             case "compact" | "defrag":
-                await self._call("defrag", {"nodes": ["running"]})
+                await self._send(Defrag(nodes=("running",)))
                 if now.space is not None and now.space.has_alarm:
-                    await self._call("alarm.disarm", {})
+                    await self._send(Disarm())
             case _:
                 raise AssertionError(f"{step.id} always has an obstacle")
 
+    async def _send(self, method: Method[Any]) -> None:
+        """Run a method as the socket does, after the supervisor's login if it needs one."""
+        await self._engine.await_login(method.declaration.name)
+        await self._dispatcher.send(method)
 
-def _healthiest(now: Situation) -> str:
-    return min((e for e in now.voters if e.serves), key=lambda e: e.condition != "healthy").name
+    def _record(
+        self,
+        step: Step,
+        now: Situation,
+        ms: float,
+        snapshot: str | None,
+        failure: ClusterError | None,
+    ) -> PerformedStep:
+        """Append the event of a step's end, and return its result."""
+        cluster = self._supervisor.config.name
+        reason = _error_of(step, failure)
+        document = Hints(now, cluster).document(step)
+        if reason and failure is not None and failure.advice:
+            document["hint"] = str(failure.advice.on(cluster))
+        facts: dict[str, str] = {"action": step.action}
+        if snapshot:
+            facts["snapshot"] = snapshot
+        if reason:
+            facts["reason"] = reason
+        kind = "repair.failed" if reason else "repair.finished"
+        self._supervisor.events.append(kind, step.node, **facts, ms=ms)
+        return {**document, "ms": ms, "snapshot": snapshot or "", "error": reason or ""}
 
 
-def _error_of(step: Step, failure: ClusterError | None) -> str:
-    """A command on several nodes may have failed for only some."""
+def _healthiest_voter(now: Situation) -> str:
+    serving = [each for each in now.voters if each.serves]
+    healthy = [each for each in serving if each.condition == "healthy"]
+    return (healthy or serving)[0].name
+
+
+def _error_of(step: Step, failure: ClusterError | None) -> str | None:
     if failure is None:
-        return ""
+        return None
+    # A command on several nodes may have failed for only some.
     if step.action in ("start", "replace") and "failed" in failure.data:
-        return str(failure.data["failed"].get(step.node, ""))
+        reasons: dict[str | None, str] = failure.data["failed"]
+        return reasons.get(step.node)
     return text_of(failure)
+
+
+async def _save_history(backups: BackupSchedule) -> SavedHistory:
+    """Take a snapshot before a compaction, with the encryption of the backups.
+
+    Raises:
+        ClusterError: no place has taken it. The message has the reason of each.
+    """
+    schedule = backups.document()
+    # The destination of the backups is the place that the user has chosen.
+    if schedule and not schedule["error"]:
+        with suppress(ClusterError):
+            return await backups.take_now(Deadline(IDLE_MS))
+    # etcd does not need that place to accept writes again, so this machine is the next choice.
+    try:
+        return await backups.take_locally()
+    except (Interrupted, Stopping):
+        raise
+    except ClusterError as error:
+        reasons, hint = [text_of(error)], error.advice
+    # The destination may only be slow.
+    if schedule:
+        try:
+            return await backups.take_now(Deadline(LAST_RESORT_IDLE_MS))
+        except ClusterError as error:
+            reasons.append(error.message)
+    text = "; ".join(dict.fromkeys(reasons))
+    raise ClusterError(f"nothing was compacted, because no snapshot was saved: {text}", hint=hint)

@@ -20,17 +20,17 @@ from conclave.cluster.members.commands import Commands
 from conclave.cluster.methods.cluster import Health, PauseRepairs, Repair, ResumeRepairs
 from conclave.cluster.model.document import HealthWarning
 from conclave.cluster.model.errors import ClusterError, Conflict
+from conclave.cluster.model.hints import command
 from conclave.cluster.model.repair import AutoRepairDocument, RepairDocument
 from conclave.cluster.operations.access import Access as JobAccess
 from conclave.cluster.operations.turns import Turns
 from conclave.cluster.repair.stops import Stops
 from conclave.cluster.settings.config import ClusterPaths
-from conclave.wording import command_for
 
 if TYPE_CHECKING:
     from conclave.cluster.engine.comparer import Comparer
     from conclave.cluster.measurement.access import Access
-    from conclave.cluster.repair.performer import Call, Performer
+    from conclave.cluster.repair.performer import Performer
     from conclave.cluster.repair.survey import Survey
     from conclave.cluster.repair.unattended import Unattended
 
@@ -39,12 +39,12 @@ PRUNE_S: Final = 3_600.0
 
 
 class Repairs:
-    """The repairs of one cluster. `call` runs a command as the socket does."""
+    """The repairs of one cluster. `_call` is unused: steps go to the dispatcher."""
 
     def __init__(
         self,
         commands: Commands,
-        call: Call,
+        _call: object,
         paths: ClusterPaths,
         turns: Turns,
         diagnosis: DiagnosisCommands,
@@ -55,7 +55,6 @@ class Repairs:
     ) -> None:
         self._commands = commands
         self._supervisor = commands.supervisor
-        self._call = call
         self._paths = paths
         self._turns = turns
         self._diagnosis = diagnosis
@@ -110,11 +109,14 @@ class Repairs:
         return self._unattended.resume()
 
     def _check_automatic(self) -> None:
-        if not (config := self._supervisor.config).auto_repair:
-            how = command_for(config.name, "up --rolling --auto-repair")
-            if not config.capabilities.runs_members:
-                how = f"conclave connect {config.name} --allow-maintenance --auto-repair"
-            raise Conflict(f"cluster {config.name!r} has no automatic repairs", hint=how)
+        config = self._supervisor.config
+        if config.auto_repair:
+            return
+        if config.capabilities.runs_members:
+            hint = command("up", rolling=True, auto_repair=True)
+        else:
+            hint = command("connect", allow_maintenance=True, auto_repair=True)
+        raise Conflict(f"cluster {config.name!r} has no automatic repairs", hint=hint)
 
     @cached_property
     def _survey(self) -> Survey:
@@ -134,7 +136,7 @@ class Repairs:
     def _performer(self) -> Performer:
         from conclave.cluster.repair.performer import Performer
 
-        return Performer(self._supervisor, self._call, self._backups, self._stops, self._is_busy)
+        return Performer(self._commands, self._backups, self._stops, self._is_busy)
 
     @cached_property
     def _unattended(self) -> Unattended:
@@ -162,7 +164,7 @@ class Repairs:
 
 
 def _has_lock_key(access: JobAccess) -> bool:
-    """The read is serializable, because the drill may have taken the quorum."""
+    """The read is serializable, because the drill may have broken the quorum."""
     from conclave.node.client.etcd_client import ClientError
     from conclave.node.proto import rpc
 

@@ -1,4 +1,4 @@
-"""Takes a look at a cluster before a repair. It changes nothing."""
+"""Assesses a cluster before a repair: collects the evidence, and gets its steps. Read-only."""
 
 from __future__ import annotations
 
@@ -32,20 +32,22 @@ DIAGNOSIS_S: Final = 3.0
 
 
 @dataclass(frozen=True, slots=True)
-class Look:
+class Assessment:
+    """A situation, and the steps that follow from it."""
+
     situation: Situation
     steps: list[Step]
     causes: Sequence[Cause] = ()
     """Those of a diagnosis, if the health alone had no step to perform."""
 
     @classmethod
-    def at(cls, situation: Situation, causes: Sequence[Cause] = ()) -> Look:
+    def of(cls, situation: Situation, causes: Sequence[Cause] = ()) -> Assessment:
         situation = with_causes(situation, causes)
         return cls(situation, next_steps(situation), causes)
 
 
 class Survey:
-    """The looks at one cluster.
+    """The assessments of one cluster.
 
     Args:
         refresh: brings the health up to date, as the command `health` does.
@@ -69,65 +71,88 @@ class Survey:
         self._access = access
         self._refresh = refresh
 
-    def glance(self) -> Look:
-        """What the supervisor already knows. It sends no request."""
+    def known(self) -> Assessment:
+        """The steps that follow from what the supervisor already knows. It sends no request."""
         health = self._supervisor.health
         recorded = self._diagnosis.causes(health.look())
         now = replace(health.situation(), slow_leader=self._diagnosis.late_leader())
-        return Look.at(now, [each for each in recorded if each["cause"] != "space"])
+        # Only a live diagnosis decides what fills the database.
+        return Assessment.of(now, [each for each in recorded if each["cause"] != "space"])
 
-    async def look(self, may_perform: Callable[[Step], bool], *, is_thorough: bool = False) -> Look:
-        """The next steps, on fresh evidence.
+    async def fresh(
+        self, may_perform: Callable[[Step], bool], *, is_thorough: bool = False
+    ) -> Assessment:
+        """The steps that follow from new evidence. Only these are performed.
 
         Args:
-            may_perform: a diagnosis takes seconds, and is left out if the health has such a step.
+            may_perform: whether the caller would perform a step.
             is_thorough: diagnose even a cluster about which nothing is known.
         """
         await self._refresh()
         await asyncio.gather(*map(self._inspect, self._supervisor.nodes.names))
         verified = await self._compare()
-
-        def situation() -> Situation:
-            return replace(self._supervisor.health.situation(), verified=verified)
-
-        found = Look.at(situation())
-        if any(not each.obstacle and may_perform(each) for each in found.steps):
-            return found
-        is_unwell = any(each.condition != "healthy" for each in found.situation.members)
-        is_suspect = is_thorough or is_unwell or not found.situation.serves
-        if not ((is_suspect and not found.steps) or self._has_other_steps(found)):
+        found = Assessment.of(self._situation(verified))
+        if not self._needs_diagnosis(found, may_perform, is_thorough=is_thorough):
             return found
         report("diagnosing", 0)
         await self._engine.await_login("diagnose")
-        causes = (await self._diagnosis.live(DIAGNOSIS_S))["causes"]
-        return Look.at(situation(), causes)
+        diagnosis = await self._diagnosis.live(DIAGNOSIS_S)
+        return Assessment.of(self._situation(verified), diagnosis["causes"])
 
-    def _has_other_steps(self, found: Look) -> bool:
-        """Whether a diagnosis may decide what fills the database, or confirm a slow leader."""
-        return found.situation.space is not None or bool(self.glance().situation.slow_leader)
+    def _situation(self, verified: frozenset[str]) -> Situation:
+        return replace(self._supervisor.health.situation(), verified=verified)
+
+    def _needs_diagnosis(
+        self, found: Assessment, may_perform: Callable[[Step], bool], *, is_thorough: bool
+    ) -> bool:
+        now = found.situation
+        # A diagnosis takes seconds, and must not delay a step that is possible now.
+        if any(not each.obstacle and may_perform(each) for each in found.steps):
+            return False
+        # Something may be wrong, and no step explains it.
+        all_healthy = all(each.condition == "healthy" for each in now.members)
+        is_suspect = is_thorough or not all_healthy or not now.serves
+        if is_suspect and not found.steps:
+            return True
+        # A diagnosis decides what fills the database.
+        if now.space is not None:
+            return True
+        # It also confirms a slow leader, which the records can only suspect.
+        return self.known().situation.slow_leader is not None
 
     async def _inspect(self, name: str) -> None:
-        """Look at the process and the store of a member that does not serve."""
+        """Inspect the process and the store of a member that is not seen to run."""
         node = self._supervisor.nodes.get(name)
-        if node is not None and (not node.live or node.state is State.UNKNOWN):
-            with suppress(ClusterError):  # a start will report that
-                await self._gate.inspect(name)
+        if node is None:
+            return
+        if node.live and node.state is not State.UNKNOWN:
+            return
+        with suppress(ClusterError):  # a start will report that
+            await self._gate.inspect(name)
 
     async def _compare(self) -> frozenset[str]:
-        """A new member copies one member's data, and so makes it that of the majority. Hashes cost
-        a scan, so they are taken only for a step that depends on them."""
+        """The members whose data a comparison confirms. Without one, none is confirmed."""
         now = self._supervisor.health.situation()
-        replaces = any(each.action == "replace" and not each.obstacle for each in next_steps(now))
-        if not (replaces or (now.has_corrupt_alarm and all(each.serves for each in now.members))):
+        if not _needs_comparison(now):
             return frozenset()
         report("comparing the members", 0)
         if self._comparer is not None:
             return (await self._comparer.compare()).verified
-        serving = {each.name for each in now.members if each.serves}
-        candidates = [
-            Candidate(e.name, e.member_id, e.direct_endpoint * (e.name in serving), not e.learner)
-            for e in self._supervisor.nodes
-        ]
+        serving = [each.name for each in now.members if each.serves]
+        candidates = []
+        for node in self._supervisor.nodes:
+            # A member that does not serve counts for the majority, but is not asked.
+            endpoint = node.direct_endpoint if node.name in serving else ""
+            candidates.append(Candidate(node.name, node.member_id, endpoint, not node.learner))
         access = self._access()
         tls = Tls(access.tls or ClientFiles())
         return (await compare(candidates, tls, Login(token=access.token()))).verified
+
+
+def _needs_comparison(now: Situation) -> bool:
+    """Hashes cost each member a scan, so they are taken only for a step that depends on them."""
+    # A new member copies one member's data, and so makes it that of the majority.
+    if any(each.action == "replace" and not each.obstacle for each in next_steps(now)):
+        return True
+    # A CORRUPT alarm is disarmed only if all members agree.
+    return now.has_corrupt_alarm and all(each.serves for each in now.members)

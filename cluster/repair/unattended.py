@@ -1,11 +1,11 @@
 """The supervisor's own repairs, for `--auto-repair`.
 
-    each second: a glance ─► a problem has lasted ─► no hold ─► a look ─► one step
+    each second: what is known ─► a problem has lasted ─► fresh evidence ─► one step
 
 A *problem* is a member's trouble, a full database or a slow leader. Its wait begins when it is
-first seen, and begins again at twice the length after each attempt. A *hold* is a reason to do
-nothing at all: a pause or a drill. While a command or a step is changing the cluster, only starts
-are performed, each in a task of its own.
+first seen, and begins again at twice the length after each attempt. Nothing is performed during a
+pause or a drill. While a command or a step is changing the cluster, only starts are performed, each
+in a task of its own.
 """
 
 from __future__ import annotations
@@ -25,6 +25,7 @@ from conclave.cluster.host.event import rfc3339
 from conclave.cluster.host.refusal import refusal
 from conclave.cluster.model.document import HealthWarning
 from conclave.cluster.model.errors import ClusterError
+from conclave.cluster.model.hints import command
 from conclave.cluster.model.repair import AutoRepairDocument
 from conclave.cluster.repair.circumstances import Circumstances
 from conclave.cluster.repair.ledger import Ledger
@@ -32,13 +33,12 @@ from conclave.cluster.repair.performer import Performer, batch_of
 from conclave.cluster.repair.plan.choice import OF_SPACE, Step
 from conclave.cluster.repair.plan.hints import Hints
 from conclave.cluster.repair.plan.situation import Situation
-from conclave.cluster.repair.survey import Look, Survey
+from conclave.cluster.repair.survey import Assessment, Survey
 from conclave.cluster.settings.config import ClusterPaths
 from conclave.cluster.supervisor.supervisor import Supervisor
 from conclave.store.space import free_bytes
-from conclave.wording import command_for
 
-GLANCE_S: Final = 1.0
+TURN_S: Final = 1.0
 WAIT_S: Final = 3.0
 EXTERNAL_WAIT_S: Final = 20.0
 """For a member of a connected cluster, which systemd or the kubelet may be restarting."""
@@ -48,10 +48,10 @@ FLICKER_S: Final = 4.0
 TRANSFER_PAUSE_S: Final = 300.0
 """No transfer follows another within this time, whoever has made it."""
 FIRST_PAUSE_S: Final = 5.0
-"""After a look that has found nothing to perform. Each further pause is twice as long."""
+"""After an assessment that has found nothing to perform. Each further pause is twice as long."""
 URGENT_PAUSE_S_MAX: Final = 30.0
 PAUSE_S_MAX: Final = 300.0
-"""For a slow leader or a nearly full database, whose looks cost the members a diagnosis."""
+"""For a slow leader or a nearly full database, whose assessments cost the members a diagnosis."""
 ALERT_S: Final = 30.0
 """An obstacle that lasts for this long needs a person."""
 SPACE, LEADERSHIP, QUORUM = "the space", "the leadership", "the quorum"
@@ -64,14 +64,14 @@ class Problem:
     """When it was first seen, or last attempted; monotonic, like the other times."""
     seen_s: float
     step: Step
-    """That of the last glance."""
+    """That of the last turn."""
     pause_s: float = 0.0
-    looked_s: float = -inf
+    assessed_s: float = -inf
     alert: HealthWarning | None = None
     attempted: Step | None = None
     """The step of the last attempt."""
     worst: Circumstances | None = None
-    """Of that attempt, and of the looks since."""
+    """Of that attempt, and of the assessments since."""
     may_retry: bool = False
     """That step is at its limit, but gets one more attempt."""
 
@@ -80,7 +80,9 @@ def problem_of(step_id: str) -> str:
     action, _, node = step_id.partition(" ")
     if action in OF_SPACE:
         return SPACE
-    return LEADERSHIP if action == "transfer" else node or QUORUM
+    if action == "transfer":
+        return LEADERSHIP
+    return node or QUORUM
 
 
 class Unattended:
@@ -115,7 +117,7 @@ class Unattended:
         self._tasks: set[asyncio.Task[None]] = set()
         self._has_lock = False
         self._seeks_starts = False
-        """A task without the lock is taking its look."""
+        """A task without the lock is assessing the cluster."""
 
     # What a person sees and does.
 
@@ -123,8 +125,10 @@ class Unattended:
         found = [each.alert for each in self._problems.values() if each.alert]
         if self._ledger.is_paused(time.time()):
             until = self._document()["until"]
-            text = "automatic repairs are paused" + (f" until {until}" if until else "")
-            hint = self._command("repair --resume")
+            text = "automatic repairs are paused"
+            if until:
+                text += f" until {until}"
+            hint = str(command("repair", resume=True).on(self._supervisor.config.name))
             found.append({"code": "repair-paused", "member": None, "text": text, "hint": hint})
         return found
 
@@ -161,9 +165,6 @@ class Unattended:
         until = rfc3339(datetime.fromtimestamp(until_s, UTC)) if until_s and is_paused else None
         return {"paused": is_paused, "until": until}
 
-    def _command(self, words: str) -> str:
-        return command_for(self._supervisor.config.name, words)
-
     # The loop.
 
     async def run(self) -> None:
@@ -171,39 +172,45 @@ class Unattended:
         try:
             async with asyncio.TaskGroup() as group:
                 while self._supervisor.config.auto_repair:
-                    await asyncio.sleep(GLANCE_S)
+                    await asyncio.sleep(TURN_S)
                     await _surviving(self._turn(group))
         finally:
             self._problems = {}
 
     async def _turn(self, group: asyncio.TaskGroup) -> None:
-        glance = self._survey.glance()
-        self._follow(glance)
-        is_locked = self._performer.lock.locked()
+        """Follow the problems, and begin a repair if one is due. It sends no request itself."""
+        known = self._survey.known()
+        now_s = time.monotonic()
+        self._note_problems(known.steps, now_s)
+        self._forget_solved(known.situation, now_s)
         due = []
         for problem in self._problems.values():
-            self._check_retry(problem, glance.situation)
-            if self._is_held() or self._is_taken(problem.step, glance):
+            self._check_retry(problem, known.situation)
+            if self._wait_begins_again(problem.step, known.situation):
                 problem.since_s = time.monotonic()
-            elif problem.step.action != "start" and (is_locked or self._must_wait(problem.step)):
-                if not self._has_lock:  # the command may be the person's repair
-                    problem.since_s = time.monotonic()
-            elif self._is_due(problem):
+            elif not self._is_blocked(problem.step) and self._is_due(problem):
                 due.append(problem)
+        if not due:
+            return
         has_only_starts = all(each.step.action == "start" for each in due)
-        is_beside = is_locked or (has_only_starts and self._performer.is_busy())
-        if due and not (is_beside and self._seeks_starts):
-            work = self._start_beside() if is_beside else self._repair()
-            self._tasks.add(task := group.create_task(_surviving(work)))
-            task.add_done_callback(self._tasks.discard)
+        is_beside = self._performer.lock.locked() or (has_only_starts and self._performer.is_busy())
+        if not is_beside:
+            self._spawn(group, self._repair())
+        elif not self._seeks_starts:  # else the task of an earlier turn finds these starts too
+            self._spawn(group, self._start_beside())
+
+    def _spawn(self, group: asyncio.TaskGroup, work: Coroutine[None, None, None]) -> None:
+        task = group.create_task(_surviving(work))
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
 
     async def _repair(self) -> None:
         """Perform the most urgent step."""
         async with self._performer.lock:
             self._has_lock = True
             try:
-                if look := await self._look(self._may_perform):
-                    await self._act(look, only_starts=False)
+                if found := await self._assess(self._may_perform):
+                    await self._act(found, only_starts=False)
             finally:
                 self._has_lock = False
 
@@ -211,202 +218,309 @@ class Unattended:
         """Start members while something else is changing the cluster."""
         self._seeks_starts = True
         try:
-            look = await self._look(lambda step: step.action == "start")
+            found = await self._assess(lambda step: step.action == "start")
         finally:
             self._seeks_starts = False
-        if look:
-            await self._act(look, only_starts=True)
+        if found:
+            await self._act(found, only_starts=True)
 
-    async def _look(self, may_perform: Callable[[Step], bool]) -> Look | None:
-        """None = there is a hold."""
+    async def _assess(self, may_perform: Callable[[Step], bool]) -> Assessment | None:
+        """Collect fresh evidence; None = nothing may be performed now."""
+        # A drill breaks the cluster on purpose, and measures what follows.
         if await self._has_drill():
             return None
-        look = await self._survey.look(may_perform)
-        return None if self._is_held() else look
+        found = await self._survey.fresh(may_perform)
+        # A person may have paused the repairs meanwhile.
+        if self._is_off():
+            return None
+        return found
 
-    async def _act(self, look: Look, *, only_starts: bool) -> None:
-        """Nothing is awaited between the look, these checks and the first command of the step."""
+    async def _act(self, found: Assessment, *, only_starts: bool) -> None:
+        """Nothing is awaited between the assessment, these checks and the beginning of the step."""
 
-        def is_open(step: Step) -> bool:
+        def is_free(step: Step) -> bool:
+            """Whether no other command is in its way."""
             if step.action == "start":
-                return not self._is_taken(step, look)
-            return not (only_starts or self._must_wait(step))
+                return not self._is_taken(step, found.situation)
+            if only_starts:
+                return False
+            return not self._must_wait(step)
 
-        steps = [each for each in look.steps if is_open(each)]
-        if possible := [each for each in steps if not each.obstacle and self._may_perform(each)]:
-            await self._attempt(batch_of(possible, look.situation), look)
-        else:
-            self._note_obstacles(look, [e for e in self._problems.values() if is_open(e.step)])
-
-    def _is_held(self) -> bool:
-        supervisor = self._supervisor
-        is_off = supervisor.closing or not supervisor.config.auto_repair
-        return is_off or self._ledger.is_paused(time.time())
-
-    def _must_wait(self, step: Step) -> bool:
-        """For any step but a start. The attempts of an unfinished operation may never end, and
-        must not keep a database full."""
-        return self._has_command() if step.action in OF_SPACE else self._performer.is_busy()
-
-    def _is_taken(self, step: Step, look: Look) -> bool:
-        """Whether it is the start of a member that another command is working on."""
-        return step.action == "start" and bool(self._performer.start_obstacle(step, look.situation))
-
-    def _follow(self, glance: Look) -> None:
-        """Begin the waits of new problems, and forget those that are gone."""
-        now_s = time.monotonic()
-        for step in reversed([*filter(self._concerns_supervisor, glance.steps)]):
-            problem = self._problems.setdefault(problem_of(step.id), Problem(now_s, now_s, step))
-            is_other = (step.id, step.obstacle) != (problem.step.id, problem.step.obstacle)
-            if is_other and not step.obstacle:
-                problem.pause_s = 0.0
-            problem.seen_s, problem.step = now_s, step
-        # A member that is starting may be about to fail again.
-        starting = {e.name for e in glance.situation.members if e.condition == "starting"}
-
-        def lasts(key: str, problem: Problem) -> bool:
-            if key in starting or key in self._performer.starting:
-                return True
-            if self._has_lock and problem.step.action != "start":  # its step may hide it for now
-                return True
-            return now_s - problem.seen_s <= (FLICKER_S if key == LEADERSHIP else 0.0)
-
-        self._problems = {key: each for key, each in self._problems.items() if lasts(key, each)}
-        solved = [e for e in self._ledger.abandoned if problem_of(e) not in self._problems]
-        if solved and not starting:
-            for step_id in solved:
-                self._ledger.forget(step_id)
-            self._ledger.keep(self._path)
-
-    def _circumstances(self, problem: Problem, now: Situation) -> Circumstances:
-        node, backups = (
-            self._supervisor.nodes.get(problem.step.node or ""),
-            self._backups.document(),
-        )
-        facts = {f"member {e.name}": e.serves for e in now.members if e.name != problem.step.node}
-        facts["quorum"] = now.serves
-        found = node.inspection if node else None
-        facts["machine"] = found is not None and found.has_no_process
-        facts["destination"] = backups is not None and not backups["error"]
-        facts["step"] = not problem.step.obstacle
-        free = dict[str, int]()
-        stores = (each.database.parent for each in self._supervisor.nodes if each.database)
-        for directory in (self._data, *stores):
-            with suppress(OSError):
-                free[str(directory)] = free_bytes(directory)
-        return Circumstances(frozenset(name for name, holds in facts.items() if holds), free)
-
-    def _check_retry(self, problem: Problem, now: Situation) -> None:
-        """Decide whether the step at its limit gets another attempt, and if so, look at once."""
-        step, could_retry = problem.attempted, problem.may_retry
-        if step is None or problem.worst is None or not self._ledger.is_at_limit(step, time.time()):
-            problem.may_retry = False
+        free = [each for each in found.steps if is_free(each)]
+        possible = [each for each in free if not each.obstacle and self._may_perform(each)]
+        if possible:
+            await self._attempt(batch_of(possible, found.situation), found.situation)
             return
-        present = self._circumstances(problem, now)
-        if step.id in self._ledger.errors:
-            has_improved = present.is_better_than(problem.worst)
-        else:  # a member on a full disk starts, and then exits at its first write
-            has_improved = step.action == "start" and present.has_more_room_than(problem.worst)
-        problem.may_retry = self._ledger.may_retry(step, time.time(), has_improved=has_improved)
-        if problem.may_retry and not could_retry:
-            problem.pause_s = 0.0
+        problems = [each for each in self._problems.values() if is_free(each.step)]
+        for problem in filter(self._is_due, problems):
+            self._postpone(problem, found.situation)
+            self._update_alert(problem, found)
 
-    def _concerns_supervisor(self, step: Step) -> bool:
-        """Whether no command and no injected fault has caused the problem."""
-        if step.action == "transfer":
-            is_recent = time.monotonic() - self._transferred_s < TRANSFER_PAUSE_S
-            has_faults = bool(self._supervisor.faults.documents())
-            return not (is_recent or has_faults)
-        return not step.is_intended
-
-    def _has_waited(self, step: Step) -> bool:
-        if (problem := self._problems.get(problem_of(step.id))) is None:
-            return False
-        wait_s = SLOWNESS_WAIT_S if step.action == "transfer" else WAIT_S
-        if not self._ledger.is_at_limit(step, time.time()):
-            wait_s *= 2 ** self._ledger.count(step, time.time())
-        if self._supervisor.config.capabilities.follows_members and step.action == "start":
-            wait_s = max(wait_s, EXTERNAL_WAIT_S)
-        return time.monotonic() - problem.since_s >= wait_s
-
-    def _is_due(self, problem: Problem) -> bool:
-        has_paused = time.monotonic() - problem.looked_s >= problem.pause_s
-        return has_paused and self._has_waited(problem.step)
-
-    def _may_perform(self, step: Step) -> bool:
-        is_allowed = self._concerns_supervisor(step) and not self._reservation(step)
-        return is_allowed and self._has_waited(step)
-
-    def _reservation(self, step: Step) -> str:
-        """Why a step that a command could perform is left to a person; "" = it is not."""
-        if step.action == "replace" and step.loses:
-            return f"that gives up {step.loses}"
-        if not self._ledger.is_at_limit(step, time.time()):
-            return ""
-        problem = self._problems.get(problem_of(step.id))
-        if problem and problem.may_retry and problem.attempted and problem.attempted.id == step.id:
-            return ""
-        error = self._ledger.errors.get(step.id)
-        return f"its attempts have failed: {error}" if error else "the problem keeps returning"
-
-    async def _attempt(self, batch: list[Step], look: Look) -> None:
-        retries = [each for each in batch if self._ledger.is_at_limit(each, time.time())]
+    async def _attempt(self, batch: list[Step], now: Situation) -> None:
+        retries = [each for each in batch if self._is_at_limit(each)]
         problems = [self._problems[problem_of(each.id)] for each in batch]
         for step, problem in zip(batch, problems, strict=True):
             self._ledger.note_attempt(step, time.time())
             problem.attempted, problem.may_retry = step, False
-            problem.worst = self._circumstances(problem, look.situation)
+            problem.worst = self._circumstances(problem, now)
         self._ledger.keep(self._path)  # first, because the step may end the supervisor
-        results = await self._performer.perform(batch, look.situation, "supervisor")
+        results = await self._performer.perform(batch, now, "supervisor")
         for step, problem, result in zip(batch, problems, results, strict=True):
-            if result["error"]:
-                self._ledger.errors[step.id] = result["error"].partition("\n")[0]
-            elif step in retries:
-                self._ledger.note_recovery(step)
-            problem.since_s, problem.pause_s = time.monotonic(), 0.0
-            if not (result["error"] and step in retries):
-                problem.alert = None
+            self._note_result(problem, step, result["error"], is_retry=step in retries)
         self._ledger.keep(self._path)
 
-    def _note_obstacles(self, look: Look, problems: list[Problem]) -> None:
-        """Raise an alert for each problem that needs a person, and look at it more rarely."""
-        steps, now_s = (
-            {problem_of(each.id): each for each in reversed(look.steps)},
-            time.monotonic(),
-        )
-        for problem in filter(self._is_due, problems):
-            key, present = problem_of(problem.step.id), self._circumstances(problem, look.situation)
-            problem.worst = present.worst(problem.worst or present)
-            has_alarm = look.situation.space is not None and look.situation.space.has_alarm
-            can_wait = key == LEADERSHIP or (key == SPACE and not has_alarm)
-            longest_s = PAUSE_S_MAX if can_wait else URGENT_PAUSE_S_MAX
-            problem.looked_s = now_s
-            problem.pause_s = min(2 * problem.pause_s or FIRST_PAUSE_S, longest_s)
-            step = steps.get(key)
-            reason = (step.obstacle or self._reservation(step)) if step else ""
-            if step is None or not reason or (key == LEADERSHIP and step.obstacle):
-                problem.alert = None
-            elif not step.obstacle or now_s - problem.since_s >= ALERT_S:
-                self._abandon(problem, step, reason, look)
+    def _note_result(self, problem: Problem, step: Step, error: str, *, is_retry: bool) -> None:
+        if error:
+            self._ledger.errors[step.id] = error.partition("\n")[0]  # without the member's log
+        elif is_retry:
+            self._ledger.note_recovery(step)
+        problem.since_s, problem.pause_s = time.monotonic(), 0.0
+        # After a failed retry, the step still needs a person.
+        if not (error and is_retry):
+            problem.alert = None
 
-    def _abandon(self, problem: Problem, step: Step, reason: str, look: Look) -> None:
-        hint = Hints(look.situation, self._supervisor.config.name).of(step)
+    # The problems.
+
+    def _note_problems(self, steps: list[Step], now_s: float) -> None:
+        """Begin the waits of new problems."""
+        # The most urgent step of a problem is noted last, so it stays.
+        for step in reversed([each for each in steps if self._concerns_supervisor(each)]):
+            problem = self._problems.setdefault(problem_of(step.id), Problem(now_s, now_s, step))
+            # A step that has just become possible need not wait for the end of the pause.
+            has_changed = step.id != problem.step.id or step.obstacle != problem.step.obstacle
+            if has_changed and not step.obstacle:
+                problem.pause_s = 0.0
+            problem.seen_s, problem.step = now_s, step
+
+    def _forget_solved(self, now: Situation, now_s: float) -> None:
+        """Forget the problems that are gone, and give their abandoned steps new attempts."""
+        starting = [each.name for each in now.members if each.condition == "starting"]
+        self._problems = {
+            key: each
+            for key, each in self._problems.items()
+            if self._lasts(key, each, starting, now_s)
+        }
+        # While a member starts, it is not known which problems remain.
+        if starting:
+            return
+        solved = [each for each in self._ledger.abandoned if problem_of(each) not in self._problems]
+        for step_id in solved:
+            self._ledger.forget(step_id)
+        if solved:
+            self._ledger.keep(self._path)
+
+    def _lasts(self, key: str, problem: Problem, starting: list[str], now_s: float) -> bool:
+        # A member that is starting may be about to fail again.
+        if key in starting or key in self._performer.starting:
+            return True
+        # The step that is being performed may hide its problem for now.
+        if self._has_lock and problem.step.action != "start":
+            return True
+        # A slow leader does not show in every turn.
+        if key == LEADERSHIP:
+            return now_s - problem.seen_s <= FLICKER_S
+        return problem.seen_s >= now_s  # it was seen in this turn
+
+    def _concerns_supervisor(self, step: Step) -> bool:
+        """Whether no command and no injected fault has caused the problem."""
+        if step.action != "transfer":
+            return not step.is_intended
+        # A person may have chosen this leader, and the leadership must not move in circles.
+        if time.monotonic() - self._transferred_s < TRANSFER_PAUSE_S:
+            return False
+        # An injected fault may be what slows it.
+        return not self._supervisor.faults.documents()
+
+    # Whether a step is performed now.
+
+    def _is_off(self) -> bool:
+        if self._supervisor.closing or not self._supervisor.config.auto_repair:
+            return True
+        return self._ledger.is_paused(time.time())
+
+    def _wait_begins_again(self, step: Step, now: Situation) -> bool:
+        """A problem must last for its whole wait after others have stopped working on it."""
+        if self._is_off() or self._is_taken(step, now):
+            return True
+        # The command in its way may be a person's repair. The supervisor's own step is not.
+        return self._is_blocked(step) and not self._has_lock
+
+    def _is_taken(self, step: Step, now: Situation) -> bool:
+        """Whether it is the start of a member that another command is working on."""
+        return step.action == "start" and self._performer.why_not_start(step, now) is not None
+
+    def _is_blocked(self, step: Step) -> bool:
+        """Whether another repair or a command goes first."""
+        # That one may be waiting for this member.
+        if step.action == "start":
+            return False
+        return self._performer.lock.locked() or self._must_wait(step)
+
+    def _must_wait(self, step: Step) -> bool:
+        """Whether a command or an operation goes before a step that is not a start."""
+        # The attempts of an unfinished operation may never end, and must not keep a database full.
+        if step.action in OF_SPACE:
+            return self._has_command()
+        return self._performer.is_busy()
+
+    def _is_due(self, problem: Problem) -> bool:
+        # The last assessment has found nothing to perform, and each one costs requests.
+        if time.monotonic() - problem.assessed_s < problem.pause_s:
+            return False
+        return self._has_waited(problem.step)
+
+    def _has_waited(self, step: Step) -> bool:
+        problem = self._problems.get(problem_of(step.id))
+        # Only the fresh evidence shows this problem, so its wait has not begun.
+        if problem is None:
+            return False
+        return time.monotonic() - problem.since_s >= self._wait_s(step)
+
+    def _wait_s(self, step: Step) -> float:
+        """The time for which a problem must last before a step."""
+        wait_s = SLOWNESS_WAIT_S if step.action == "transfer" else WAIT_S
+        # Each attempt doubles it. At the limit, the ledger times the retries instead.
+        if not self._is_at_limit(step):
+            wait_s *= 2 ** self._ledger.count(step, time.time())
+        # The owner of an external member gets the first chance to start it.
+        if step.action == "start" and self._supervisor.config.capabilities.follows_members:
+            return max(wait_s, EXTERNAL_WAIT_S)
+        return wait_s
+
+    def _may_perform(self, step: Step) -> bool:
+        if not self._concerns_supervisor(step):
+            return False
+        if self._why_left_to_person(step) is not None:
+            return False
+        return self._has_waited(step)
+
+    def _why_left_to_person(self, step: Step) -> str | None:
+        """Why the supervisor does not perform a step that `repair` could; None = it does."""
+        # Only a person may give up acknowledged writes.
+        if step.action == "replace" and step.loses:
+            return f"that gives up {step.loses}"
+        if not self._is_at_limit(step) or self._has_retry(step):
+            return None
+        if error := self._ledger.errors.get(step.id):
+            return f"its attempts have failed: {error}"
+        return "the problem keeps returning"
+
+    # Steps at their limit.
+
+    def _is_at_limit(self, step: Step) -> bool:
+        return self._ledger.is_at_limit(step, time.time())
+
+    def _has_retry(self, step: Step) -> bool:
+        problem = self._problems.get(problem_of(step.id))
+        if problem is None or problem.attempted is None:
+            return False
+        return problem.may_retry and problem.attempted.id == step.id
+
+    def _check_retry(self, problem: Problem, now: Situation) -> None:
+        """Decide whether the step at its limit gets another attempt."""
+        step, could_retry = problem.attempted, problem.may_retry
+        if step is None or problem.worst is None or not self._is_at_limit(step):
+            problem.may_retry = False
+            return
+        has_improved = self._has_improved(step, problem.worst, self._circumstances(problem, now))
+        problem.may_retry = self._ledger.may_retry(step, time.time(), has_improved=has_improved)
+        # The retry need not wait for the end of the pause.
+        if problem.may_retry and not could_retry:
+            problem.pause_s = 0.0
+
+    def _has_improved(self, step: Step, worst: Circumstances, present: Circumstances) -> bool:
+        # The step has failed, and anything may have been the cause.
+        if step.id in self._ledger.errors:
+            return present.is_better_than(worst)
+        # A member on a full disk starts, and then exits at its first write.
+        if step.action == "start":
+            return present.has_more_room_than(worst)
+        return False
+
+    def _circumstances(self, problem: Problem, now: Situation) -> Circumstances:
+        """Collect what the step of a problem may depend on."""
+        name = problem.step.node
+        available = {f"member {e.name}" for e in now.members if e.serves and e.name != name}
+        if now.serves:
+            available.add("quorum")
+        node = self._supervisor.nodes.get(name) if name else None
+        if node is not None and node.inspection is not None and node.inspection.has_no_process:
+            available.add("machine")
+        backups = self._backups.document()
+        if backups is not None and not backups["error"]:
+            available.add("destination")
+        if not problem.step.obstacle:
+            available.add("step")
+        return Circumstances(frozenset(available), self._free_bytes())
+
+    def _free_bytes(self) -> dict[str, int]:
+        """The free space in the directories of the cluster and of its stores."""
+        stores = [each.database.parent for each in self._supervisor.nodes if each.database]
+        free = dict[str, int]()
+        for directory in (self._data, *stores):
+            with suppress(OSError):
+                free[str(directory)] = free_bytes(directory)
+        return free
+
+    # Problems without a possible step.
+
+    def _postpone(self, problem: Problem, now: Situation) -> None:
+        """Assess a problem more rarely, and remember its worst circumstances for a retry."""
+        present = self._circumstances(problem, now)
+        problem.worst = present.worst(problem.worst or present)
+        problem.assessed_s = time.monotonic()
+        pause_s = 2 * problem.pause_s if problem.pause_s else FIRST_PAUSE_S
+        problem.pause_s = min(pause_s, _pause_s_max(problem_of(problem.step.id), now))
+
+    def _update_alert(self, problem: Problem, found: Assessment) -> None:
+        """Raise the alert of a problem that needs a person, or end it."""
+        key = problem_of(problem.step.id)
+        step = next((each for each in found.steps if problem_of(each.id) == key), None)
+        # The fresh evidence has not confirmed the problem.
+        if step is None:
+            problem.alert = None
+            return
+        # A slow leader without a better successor is no emergency.
+        if key == LEADERSHIP and step.obstacle:
+            problem.alert = None
+            return
+        # Many obstacles end by themselves, such as an election.
+        if step.obstacle:
+            if problem.assessed_s - problem.since_s >= ALERT_S:
+                self._abandon(problem, step, step.obstacle, found.situation)
+            return
+        if reason := self._why_left_to_person(step):
+            self._abandon(problem, step, reason, found.situation)
+            return
+        problem.alert = None
+
+    def _abandon(self, problem: Problem, step: Step, reason: str, now: Situation) -> None:
+        hint = Hints(now, self._supervisor.config.name).of(step)
         if problem.alert is None:
             facts = {"action": step.action, "evidence": step.finding, "reason": reason}
             self._supervisor.events.append("repair.abandoned", step.node, **facts, hint=hint)
-        text = f"'{step.id}' needs a person: {reason}"
         problem.alert = {
             "code": "repair-abandoned",
             "member": step.node,
-            "text": text,
+            "text": f"'{step.id}' needs a person: {reason}",
             "hint": hint,
         }
-        if not self._ledger.is_at_limit(step, time.time()):
+        if not self._is_at_limit(step):
             return
         problem.attempted = step  # an earlier supervisor may have made the attempts
         if step.id not in self._ledger.abandoned:
             self._ledger.abandoned.append(step.id)
             self._ledger.keep(self._path)
+
+
+def _pause_s_max(key: str, now: Situation) -> float:
+    """A slow leader and a nearly full database still serve, so they can wait longer."""
+    if key == LEADERSHIP:
+        return PAUSE_S_MAX
+    has_alarm = now.space is not None and now.space.has_alarm
+    if key == SPACE and not has_alarm:
+        return PAUSE_S_MAX
+    return URGENT_PAUSE_S_MAX
 
 
 async def _surviving(work: Coroutine[None, None, None]) -> None:

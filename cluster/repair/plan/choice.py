@@ -8,12 +8,12 @@
     the history has changed                  a person restores a backup, or accepts the loss
 
 A step that would risk the quorum or a write, or that the evidence does not decide, has an
-*obstacle*. It is named, but conclave does not perform it.
+`obstacle`, as in the JSON of `repair`. It is named, but conclave does not perform it. Each function
+`_why_not_…` returns such a reason, or None.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from typing import Final
 
@@ -22,6 +22,7 @@ from conclave.cluster.members.rules.may_start import may_start
 from conclave.cluster.members.rules.member import Member
 from conclave.cluster.model.document import HealthReason
 from conclave.cluster.model.errors import ClusterError
+from conclave.cluster.model.hints import Hint
 from conclave.cluster.model.repair import Action
 from conclave.cluster.repair.plan.situation import Situation, Space
 from conclave.wording import listed
@@ -32,23 +33,24 @@ OBSERVED: Final = "the cluster was connected without --allow-maintenance"
 NOT_SERVING: Final = "the cluster does not serve"
 UNACCEPTED: Final = "a possible loss of data is not accepted yet"
 NO_SUCCESSOR: Final = "no healthy follower is seen to do better"
+GIVES_UP_WRITES: Final = "only a person may give up writes"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Step:
-    """The fields without a description are those of `NextStep`."""
+    """The fields without a description are those of `NextStep`, with None for its ""."""
 
     action: Action
     node: str | None = None
     finding: str
-    loses: str = ""
-    obstacle: str = ""
+    loses: str | None = None
+    obstacle: str | None = None
     is_intended: bool = False
     """A command has caused the problem, so `--auto-repair` leaves it alone."""
     successor: str | None = None
     """The new leader of a transfer."""
-    advice: str = ""
-    """The hint, if it is more than the action's own commands."""
+    advice: Hint | str = ""
+    """The hint, if it is more than the action's own commands. A string is shown as it is."""
 
     @property
     def id(self) -> str:
@@ -57,180 +59,285 @@ class Step:
 
 def next_steps(now: Situation) -> list[Step]:
     """The most urgent first. After any of them, the others may have changed."""
-    steps = [*_starts(now), *_replacements(now), *_alarm(now), *_space(now), *_transfer(now)]
-    if len(now.voters) - len(_without_data(now)) < now.quorum <= len(now.voters):
-        return [_permitted(_recovery(now), now)]  # it also ends a change of the history
+    if _needs_recovery(now):
+        # No other step brings a quorum back. A recovery also ends a change of the history.
+        return [_as_permitted(_recovery(now), now)]
+    steps = [_start(each, now) for each in now.members if each.condition in ("down", "unseen")]
+    steps += [_replacement(each, now) for each in now.members if _needs_new_store(each, now)]
+    if _has_stale_corrupt_alarm(now):
+        steps.append(_end_of_corrupt_alarm(now))
+    # Wrong data comes first: a compaction and a disarming would remove the evidence of it.
+    if now.space is not None and not now.has_corrupt_alarm:
+        steps.append(_for_space(now.space, now))
+    if now.slow_leader is not None and len(now.voters) != 1:
+        steps.append(_transfer(now))
     if now.dispute:
         steps.append(_arbitration(now))
-    if (change := now.history_change) is not None:
-        steps = [_acceptance(change), *(_held(each, change) for each in steps)]
-    return [_permitted(step, now) for step in steps]
+    if now.history_change is not None:
+        blocked = [_until_accepted(each, now.history_change) for each in steps]
+        steps = [_acceptance(now.history_change), *blocked]
+    return [_as_permitted(each, now) for each in steps]
 
 
-def _permitted(step: Step, now: Situation) -> Step:
-    """An unfinished operation holds up only the steps that change the members or the leader."""
+def _as_permitted(step: Step, now: Situation) -> Step:
+    """Add the obstacles that come from the connection, or from another operation."""
+    # The user has not allowed any change. A step for a person keeps its own reason.
     if not now.allows_maintenance and step.action not in FOR_A_PERSON:
         return replace(step, obstacle=OBSERVED)
+    # An unfinished operation may itself be waiting for that member, or for space.
     if step.action == "start" or step.action in OF_SPACE:
         return step
-    return replace(step, obstacle=step.obstacle or now.unfinished)
+    # The other steps change the members or the leader, as that operation does.
+    if now.unfinished and not step.obstacle:
+        return replace(step, obstacle=now.unfinished)
+    return step
 
 
-def _starts(now: Situation) -> Iterator[Step]:
-    for member in now.members:
-        if member.condition in ("down", "unseen"):
-            unseen = "it is not seen to have exited" if member.condition == "unseen" else ""
-            step = Step(
-                action="start",
-                node=member.name,
-                finding=member.finding,
-                obstacle=member.unmanaged or member.obstacle or unseen,
-                is_intended=member.is_intended,
-                advice=member.advice,
-            )
-            yield _through_gate(step, member, now)
+# Starts and replacements.
 
 
-def _through_gate(step: Step, member: Member, now: Situation) -> Step:
+def _start(member: Member, now: Situation) -> Step:
+    step = Step(
+        action="start",
+        node=member.name,
+        finding=member.finding,
+        obstacle=_why_not_start(member),
+        is_intended=member.is_intended,
+        advice=member.advice,
+    )
+    return _with_refusal_of_gate(step, member)
+
+
+def _why_not_start(member: Member) -> str | None:
+    # There is no command that starts it.
+    if member.unmanaged:
+        return member.unmanaged
+    # The cause of its exit is still there.
+    if member.obstacle:
+        return member.obstacle
+    # It may only be cut off from the supervisor, and still run.
+    if member.condition == "unseen":
+        return "it is not seen to have exited"
+    return None
+
+
+def _with_refusal_of_gate(step: Step, member: Member) -> Step:
     """A step that the gate would refuse has that reason, and costs no attempt."""
     if member.inspection is None or member.unmanaged:
         return step
-    refusal = may_start(member, now.cluster, with_new_store=step.action == "replace")
+    refusal = may_start(member, with_new_store=step.action == "replace")
     if refusal is None:
         return step
     # A machine that was silent may be back by the time that a person reads the hint.
-    advice = step.advice if member.inspection.error else refusal.hint
-    return replace(step, obstacle=refusal.message, advice=advice)
+    if member.inspection.error:
+        return replace(step, obstacle=refusal.message)
+    return replace(step, obstacle=refusal.message, advice=refusal.advice)
 
 
-def _replacements(now: Situation) -> Iterator[Step]:
-    for member in now.members:
-        if member.condition not in ("lost", "corrupt", "foreign"):
-            continue
-        if now.dispute and member.condition == "corrupt":
-            continue
-        # Clients may have written to a member of another cluster, and got an acknowledgement.
-        is_foreign = member.condition == "foreign"
-        step = Step(
-            action="replace",
-            node=member.name,
-            finding=member.finding,
-            loses=f"the writes that only {member.name} has accepted" * is_foreign,
-            obstacle=member.unmanaged or _against_replacement(member, now),
-            is_intended=member.is_intended,
-        )
-        yield _through_gate(step, member, now)
+def _needs_new_store(member: Member, now: Situation) -> bool:
+    # Without a majority for one version of the data, this member may have the right one.
+    if member.condition == "corrupt" and now.dispute:
+        return False
+    return member.condition in ("lost", "corrupt", "foreign")
 
 
-def _against_replacement(member: Member, now: Situation) -> str:
-    serving = {each.name for each in now.voters if each.serves}
-    if not now.serves or len(serving) < now.quorum:
+def _replacement(member: Member, now: Situation) -> Step:
+    loses = None
+    # Clients may have written to a member of another cluster, and got an acknowledgement.
+    if member.condition == "foreign":
+        loses = f"the writes that only {member.name} has accepted"
+    step = Step(
+        action="replace",
+        node=member.name,
+        finding=member.finding,
+        loses=loses,
+        obstacle=_why_not_replace(member, now),
+        is_intended=member.is_intended,
+    )
+    return _with_refusal_of_gate(step, member)
+
+
+def _why_not_replace(member: Member, now: Situation) -> str | None:
+    # There is no command that starts its successor.
+    if member.unmanaged:
+        return member.unmanaged
+    # The others must commit the change of the membership.
+    if not now.serves or len(_serving_voters(now)) < now.quorum:
         return "the other members are not a quorum"
-    if now.dispute or (now.verified is not None and len(serving & now.verified) < now.quorum):
+    # The new member copies one member's data, which would make wrong data that of the majority.
+    if not _quorum_agrees(now):
         return "the other members are not confirmed to agree"
-    refusal = _may_replace([member], now)
-    if refusal and member.condition == "lost":  # `replace` removes all of them before it adds one
+    refusal = _refusal_to_replace([member], now)
+    # Other lost members may be the cause. `replace` removes all of them before it adds one.
+    if refusal is not None and member.condition == "lost":
         lost = [each for each in now.members if each.condition == "lost"]
-        refusal = _may_replace([each for each in lost if _takes_store(each, now)], now)
-    return refusal.message if refusal else ""
+        refusal = _refusal_to_replace([each for each in lost if _can_take_new_store(each)], now)
+    if refusal is not None:
+        return refusal.message
+    return None
 
 
-def _may_replace(members: list[Member], now: Situation) -> ClusterError | None:
+def _serving_voters(now: Situation) -> list[Member]:
+    return [each for each in now.voters if each.serves]
+
+
+def _quorum_agrees(now: Situation) -> bool:
+    if now.dispute:
+        return False
+    # A hint needs no comparison. The survey makes one before a step is performed.
+    if now.verified is None:
+        return True
+    confirmed = [each for each in _serving_voters(now) if each.name in now.verified]
+    return len(confirmed) >= now.quorum
+
+
+def _refusal_to_replace(members: list[Member], now: Situation) -> ClusterError | None:
     names = [each.name for each in members]
-    return may_leave(names, now.members, "replacement", now.cluster, runs_etcd=now.runs_etcd)
+    return may_leave(names, now.members, "replacement", runs_etcd=now.runs_etcd)
 
 
-def _takes_store(member: Member, now: Situation) -> bool:
-    refusal = member.inspection and may_start(member, now.cluster, with_new_store=True)
-    return not (member.unmanaged or refusal)
+def _can_take_new_store(member: Member) -> bool:
+    if member.unmanaged:
+        return False
+    # Nothing is known against it. The gate inspects it before it leaves.
+    if member.inspection is None:
+        return True
+    return may_start(member, with_new_store=True) is None
 
 
-def _alarm(now: Situation) -> Iterator[Step]:
+# Alarms and space.
+
+
+def _has_stale_corrupt_alarm(now: Situation) -> bool:
     """A real etcd keeps the alarm after its member was replaced."""
-    is_well = not now.dispute and all(each.serves for each in now.members)
-    if now.has_corrupt_alarm and now.runs_etcd and is_well:
-        agree = {each.name for each in now.members} <= (now.verified or set())
-        yield Step(
-            action="disarm",
-            finding="the CORRUPT alarm is active, but names no present member",
-            obstacle="" if agree else "the members are not confirmed to agree",
-        )
+    if not (now.has_corrupt_alarm and now.runs_etcd):
+        return False
+    # The alarm may still be right.
+    if now.dispute:
+        return False
+    return all(each.serves for each in now.members)
 
 
-def _space(now: Situation) -> Iterator[Step]:
-    if (space := now.space) is None or now.has_corrupt_alarm:
-        return
+def _end_of_corrupt_alarm(now: Situation) -> Step:
+    step = Step(action="disarm", finding="the CORRUPT alarm is active, but names no present member")
+    verified = now.verified or frozenset()
+    # Without the alarm, a member with wrong data would serve it.
+    if any(each.name not in verified for each in now.members):
+        return replace(step, obstacle="the members are not confirmed to agree")
+    return step
+
+
+def _for_space(space: Space, now: Situation) -> Step:
+    """The step that loses least, and is enough."""
     if space.contents == "keys":
-        yield Step(
-            action="enlarge",
-            finding=space.finding,
-            obstacle="the present keys fill the quota, and conclave deletes none",
-        )
-    elif space.contents == "alarm":
-        yield Step(action="disarm", finding=space.finding, obstacle=NOT_SERVING * (not now.serves))
-    else:
-        compacts = space.contents != "fragmentation"
-        yield Step(
-            action="compact" if compacts else "defrag",
-            finding=space.finding,
-            loses="the old revisions of all keys, so watchers that lag must list again" * compacts,
-            obstacle=_against_defrag(space, now),
-        )
-
-
-def _against_defrag(space: Space, now: Situation) -> str:
-    """A real etcd applies no write during its defragmentation, and the others must be a quorum."""
-    if not now.serves:
-        return NOT_SERVING
-    serving = [each.name for each in now.voters if each.serves]
-    if any(may_leave([name], now.members, "restart", now.cluster) for name in serving):
-        absent = [each.name for each in now.voters if not each.serves]
-        return f"a defragmentation would risk the quorum without {listed(absent)}"
-    return "it is not known how much of the database is history" * (space.contents == "unknown")
-
-
-def _transfer(now: Situation) -> Iterator[Step]:
-    if (leader := now.slow_leader) is None or len(now.voters) == 1:
-        return
-    is_able = any(e.name == leader.successor and e.condition == "healthy" for e in now.voters)
-    yield Step(
-        action="transfer",
-        node=leader.name,
-        finding=leader.finding,
-        obstacle=NOT_SERVING * (not now.serves) or NO_SUCCESSOR * (not is_able),
-        successor=leader.successor if is_able else None,
+        obstacle = "the present keys fill the quota, and conclave deletes none"
+        return Step(action="enlarge", finding=space.finding, obstacle=obstacle)
+    if space.contents == "alarm":
+        return Step(action="disarm", finding=space.finding, obstacle=_why_not_disarm(now))
+    if space.contents == "fragmentation":
+        return Step(action="defrag", finding=space.finding, obstacle=_why_not_defragment(now))
+    return Step(
+        action="compact",
+        finding=space.finding,
+        loses="the old revisions of all keys, so watchers that lag must list again",
+        obstacle=_why_not_compact(space, now),
     )
 
 
-def _without_data(now: Situation) -> list[Member]:
+def _why_not_disarm(now: Situation) -> str | None:
+    # The members must commit that request.
+    if not now.serves:
+        return NOT_SERVING
+    return None
+
+
+def _why_not_defragment(now: Situation) -> str | None:
+    if not now.serves:
+        return NOT_SERVING
+    # A real etcd applies no write during its defragmentation, so the others must be a quorum.
+    for member in _serving_voters(now):
+        if may_leave([member.name], now.members, "restart") is not None:
+            absent = [each.name for each in now.voters if not each.serves]
+            return f"a defragmentation would risk the quorum without {listed(absent)}"
+    return None
+
+
+def _why_not_compact(space: Space, now: Situation) -> str | None:
+    # Only the defragmentation after it frees the space.
+    if reason := _why_not_defragment(now):
+        return reason
+    # The history would be gone, and the database might stay full.
+    if space.contents == "unknown":
+        return "it is not known how much of the database is history"
+    return None
+
+
+# The leadership.
+
+
+def _transfer(now: Situation) -> Step:
+    leader = now.slow_leader
+    assert leader is not None
+    healthy = [each.name for each in now.voters if each.condition == "healthy"]
+    successor = leader.successor if leader.successor in healthy else None
+    return Step(
+        action="transfer",
+        node=leader.name,
+        finding=leader.finding,
+        obstacle=_why_not_transfer(successor, now),
+        successor=successor,
+    )
+
+
+def _why_not_transfer(successor: str | None, now: Situation) -> str | None:
+    # The successor must win an election.
+    if not now.serves:
+        return NOT_SERVING
+    # A transfer delays the clients, and the next leader might be as slow.
+    if successor is None:
+        return NO_SUCCESSOR
+    return None
+
+
+# The steps that may lose writes. Only a person takes them.
+
+
+def _voters_without_data(now: Situation) -> list[Member]:
     return [each for each in now.voters if each.condition in ("lost", "foreign")]
 
 
+def _needs_recovery(now: Situation) -> bool:
+    """Whether too few voters have the cluster's data to be a quorum, even if all of them start."""
+    if not now.voters:  # no member is known yet
+        return False
+    with_data = len(now.voters) - len(_voters_without_data(now))
+    return with_data < now.quorum
+
+
 def _recovery(now: Situation) -> Step:
-    lost = _without_data(now)
-    names = listed([each.name for each in lost])
+    lost = _voters_without_data(now)
     return Step(
         action="recover",
         finding="the quorum is lost: " + "; ".join(each.finding for each in lost),
-        loses=f"the writes that reached only {names}",
-        obstacle="only a person may give up writes",
+        loses=f"the writes that reached only {listed([each.name for each in lost])}",
+        obstacle=GIVES_UP_WRITES,
         is_intended=any(each.is_intended for each in lost),
     )
 
 
 def _acceptance(change: HealthReason) -> Step:
     return Step(
-        action="examine",
-        finding=change["text"],
-        obstacle="only a person may give up writes",
-        advice=change["hint"],
+        action="examine", finding=change["text"], obstacle=GIVES_UP_WRITES, advice=change["hint"]
     )
 
 
-def _held(step: Step, change: HealthReason) -> Step:
-    """A member that was forced out would exit again, and its store may hold the lost writes."""
-    advice = change["hint"] if step.action in ("start", "replace") else step.advice
-    return replace(step, obstacle=step.obstacle or UNACCEPTED, advice=advice)
+def _until_accepted(step: Step, change: HealthReason) -> Step:
+    """No step is performed after a change of the history, because it might destroy the writes."""
+    blocked = replace(step, obstacle=step.obstacle or UNACCEPTED)
+    # A member that was forced out would exit again, and its store may hold the lost writes.
+    if step.action in ("start", "replace"):
+        return replace(blocked, advice=change["hint"])
+    return blocked
 
 
 def _arbitration(now: Situation) -> Step:

@@ -1,13 +1,23 @@
-"""Words a step as the commands that a person would type."""
+"""Words a step as the commands that a person would type.
+
+Where conclave may not act, the hint names etcd's own procedure instead.
+"""
 
 from __future__ import annotations
 
 from math import ceil
-from shlex import quote
 from typing import Final
 
 from conclave.cluster.model.external import RECOVERY
-from conclave.cluster.model.hints import FREE_SPACE_HINT, for_cluster
+from conclave.cluster.model.hints import (
+    DEFRAG,
+    FREE_SPACE_HINT,
+    Hint,
+    command,
+    either,
+    separated,
+    then,
+)
 from conclave.cluster.model.repair import NextStep
 from conclave.cluster.repair.plan.choice import Step
 from conclave.cluster.repair.plan.situation import Situation, Space
@@ -20,16 +30,11 @@ REPLACEMENT: Final = (
 
 
 class Hints:
-    """The hints of one situation. Where conclave may not act, they name etcd's procedure.
+    """The hints of one situation, as text that names the cluster."""
 
-    Args:
-        others_run: as for `for_cluster`.
-    """
-
-    def __init__(self, now: Situation, cluster: str, *, others_run: bool = False) -> None:
+    def __init__(self, now: Situation, cluster: str) -> None:
         self._now = now
         self._cluster = cluster
-        self._option = f" -c {cluster}" if cluster != "default" or others_run else ""
 
     def document(self, step: Step) -> NextStep:
         return {
@@ -38,64 +43,106 @@ class Hints:
             "node": step.node,
             "finding": step.finding,
             "hint": self.of(step),
-            "loses": step.loses,
-            "obstacle": step.obstacle,
+            "loses": step.loses or "",
+            "obstacle": step.obstacle or "",
         }
 
     def of(self, step: Step) -> str:
-        if step.advice:
-            return for_cluster(self._cluster, step.advice, others_run=bool(self._option))
-        if step.action in ("start", "replace", "recover"):
-            return self._of_members(step)
-        if step.action == "transfer":
-            return self._either(
-                f"transfer {quote(step.successor)}" if step.successor else "transfer",
-                "etcdctl move-leader ID, with its ID from etcdctl member list",
-            )
-        if step.action == "disarm":
-            force = " --force" * self._now.has_corrupt_alarm
-            return self._either(f"alarm disarm{force}", "etcdctl alarm disarm")
-        assert self._now.space is not None
-        return self._of_space(step, self._now.space)
-
-    def _command(self, words: str) -> str:
-        return f"conclave {words}{self._option}"
-
-    def _either(self, words: str, procedure: str) -> str:
-        return self._command(words) if self._now.allows_maintenance else procedure
-
-    def _of_members(self, step: Step) -> str:
-        members = [each for each in self._now.members if step.node in (None, each.name)]
-        if any(each.unmanaged for each in members) or not self._now.allows_maintenance:
-            start = f"read the log of {step.node} on its machine, then start it"
-            return {"start": start, "replace": REPLACEMENT}.get(step.action, RECOVERY)
-        return self._command(f"{step.action} {quote(step.node)}" if step.node else step.action)
-
-    def _of_space(self, step: Step, space: Space) -> str:
-        """What loses nothing comes first, while it is not known what a compaction would free."""
-        if self._now.allows_maintenance:
-            disarm = f" && {self._command('alarm disarm')}" * space.has_alarm
-            defrag = self._command("defrag running") + disarm  # `all` fails for a node that is down
-            compact = f"{self._command('compact')} && {defrag}"
-            compact += "  # discards old revisions, keeps current values"
-        else:
-            disarm = ", then etcdctl alarm disarm" * space.has_alarm
-            defrag = f"defragment, {GUIDE}{disarm}"
-            compact = f"compact and {defrag}"
-        larger = "raise --quota-backend-bytes on each member"
-        if self._now.runs_members:
-            larger = self._command(f"up --rolling --quota-backend-bytes {_doubled(space)}")
-        if step.action == "enlarge":
-            return f"{larger}{disarm}; or delete keys that are not needed, then {compact}"
-        if step.action == "defrag":
-            return defrag
-        if space.contents == "unknown" and self._now.allows_maintenance:
-            compact = for_cluster(self._cluster, FREE_SPACE_HINT, others_run=bool(self._option))
-        is_open = space.contents == "unknown" and not space.has_alarm
-        return f"{larger}, or {compact}" if is_open else compact
+        return str(hint_of(step, self._now).on(self._cluster))
 
 
-def _doubled(space: Space) -> str:
-    if not (mib := ceil(2 * space.quota_bytes / (1 << 20))):
+def hint_of(step: Step, now: Situation) -> Hint:
+    """The hint of a step as a value, for an error."""
+    if step.advice:
+        return Hint(step.advice)
+    match step.action:
+        case "start" | "replace" | "recover":
+            return _for_members(step, now)
+        case "transfer":
+            return _for_transfer(step, now)
+        case "disarm":
+            return _for_alarm(now)
+    assert now.space is not None
+    return _for_space(step, now.space, now)
+
+
+def _for_members(step: Step, now: Situation) -> Hint:
+    # A recovery has no node, and concerns all members.
+    concerned = [each for each in now.members if step.node is None or each.name == step.node]
+    is_managed = not any(each.unmanaged for each in concerned)
+    if is_managed and now.allows_maintenance:
+        return command(step.action, step.node) if step.node else command(step.action)
+    if step.action == "start":
+        return Hint(f"read the log of {step.node} on its machine, then start it")
+    if step.action == "replace":
+        return Hint(REPLACEMENT)
+    return Hint(RECOVERY)
+
+
+def _for_transfer(step: Step, now: Situation) -> Hint:
+    if not now.allows_maintenance:
+        return Hint("etcdctl move-leader ID, with its ID from etcdctl member list")
+    if step.successor:
+        return command("transfer", step.successor)
+    return command("transfer")
+
+
+def _for_alarm(now: Situation) -> Hint:
+    if not now.allows_maintenance:
+        return Hint("etcdctl alarm disarm")
+    return command("alarm.disarm", force=now.has_corrupt_alarm)  # CORRUPT stays without it
+
+
+def _for_space(step: Step, space: Space, now: Situation) -> Hint:
+    if step.action == "defrag":
+        return _defragmentation(space, now)
+    if step.action == "enlarge":
+        larger = _with_disarming(_larger_quota(space, now), space, now)
+        deletion = then("delete keys that are not needed", _compaction(space, now))
+        return Hint(larger, "; or ", deletion)
+    if space.contents != "unknown":
+        return _compaction(space, now)
+    # It is not known what a compaction would free. `repair` measures that before it discards.
+    freeing = FREE_SPACE_HINT if now.allows_maintenance else _compaction(space, now)
+    if space.has_alarm:
+        return freeing
+    # Writes still succeed, so the choice that loses nothing comes first.
+    return either(_larger_quota(space, now), freeing)
+
+
+def _defragmentation(space: Space, now: Situation) -> Hint:
+    defragment = DEFRAG if now.allows_maintenance else Hint(f"defragment, {GUIDE}")
+    return _with_disarming(defragment, space, now)
+
+
+def _compaction(space: Space, now: Situation) -> Hint:
+    """A compaction alone does not shrink the file, so a defragmentation follows."""
+    if not now.allows_maintenance:
+        return Hint("compact and ", _defragmentation(space, now))
+    commands = separated(" && ", command("compact"), _defragmentation(space, now))
+    return Hint(commands, "  # discards old revisions, keeps current values")
+
+
+def _with_disarming(hint: Hint, space: Space, now: Situation) -> Hint:
+    """NOSPACE stays active when there is space again."""
+    if not space.has_alarm:
+        return hint
+    if not now.allows_maintenance:
+        return then(hint, "etcdctl alarm disarm")
+    return separated(" && ", hint, command("alarm.disarm"))
+
+
+def _larger_quota(space: Space, now: Situation) -> Hint:
+    if not now.runs_members:
+        return Hint("raise --quota-backend-bytes on each member")
+    return command("up", rolling=True, quota_backend_bytes=_doubled(space.quota_bytes))
+
+
+def _doubled(quota_bytes: int) -> str:
+    """A placeholder if the quota is unknown."""
+    mib = ceil(2 * quota_bytes / (1 << 20))
+    if mib == 0:
         return "SIZE"
-    return f"{mib}MiB" if mib % 1024 else f"{mib // 1024}GiB"
+    if mib % 1024 == 0:
+        return f"{mib // 1024}GiB"
+    return f"{mib}MiB"

@@ -11,7 +11,7 @@ import pytest
 
 from conclave import Cluster
 from conclave.cluster.repair.ledger import EARLY_RETRY_S
-from conclave.cluster.repair.unattended import GLANCE_S, WAIT_S
+from conclave.cluster.repair.unattended import TURN_S, WAIT_S
 from conclave.node.client.etcd_client import CallFailed, EtcdClient
 from conclave.node.proto import rpc
 from conclave.tools.drill.run.cluster import lock_cluster
@@ -26,7 +26,7 @@ from tests.support.s3_server import BUCKET, running_s3
 pytestmark = pytest.mark.e2e
 LONG = pytest.mark.long
 QUOTA = "--quota-backend-bytes=4MiB"
-UNTOUCHED_S = WAIT_S + 2 * GLANCE_S
+UNTOUCHED_S = WAIT_S + 2 * TURN_S
 """A repair would have begun within this time."""
 
 
@@ -66,13 +66,14 @@ def test_each_step_is_shown_before_it_is_performed(home):
 
     planned, unasked = home("repair", "--dry-run"), home("repair")
     assert (planned.returncode, unasked.returncode, events(client)) == (5, 2, [])
-    assert "try: conclave start n2\n" in home("health").stdout
-    assert "command: conclave start n2\n" in planned.stdout
+    assert "try: conclave start n2 -c default\n" in home("health").stdout
+    assert "command: conclave start n2 -c default\n" in planned.stdout
 
     only_start = client.repair(steps=["start n2"])
     assert [(e["id"], bool(e["error"])) for e in only_start["performed"]] == [("start n2", True)]
     assert [each["id"] for each in only_start["steps"]] == ["replace n2"]
-    assert client.node("n2")["hint"] == only_start["steps"][0]["hint"] == "conclave replace n2"
+    replace = "conclave replace n2 -c default"
+    assert client.node("n2")["hint"] == only_start["steps"][0]["hint"] == replace
 
     assert "done: replace n2" in home.done("repair", "--yes")
     assert home.done("kv", "get", "a").split() == ["a", "1"]
@@ -88,7 +89,8 @@ def test_lost_quorum_is_left_to_a_person(home):
     assert (result.returncode, events(client)) == (6, [])
     assert result.stdout.count("needs a person") == 1
     assert (
-        "try: conclave recover\n  gives up: the writes that reached only n1 and n2" in result.stdout
+        "try: conclave recover -c default\n  gives up: the writes that reached only n1 and n2"
+        in result.stdout
     )
 
 

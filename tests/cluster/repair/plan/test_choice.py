@@ -95,7 +95,7 @@ def test_step_that_the_gate_refuses_has_its_reason_and_its_hint():
     found = Inspection(store=Store(directory="/etcd", missing_mount="/etcd"))
     members = [Member(name="a", condition="down", inspection=found), *situation().members[1:]]
 
-    (step,) = next_steps(now := Situation(members=members, cluster="prod"))
+    (step,) = next_steps(now := Situation(members=members))
 
     assert step.obstacle == "the disk of a is not mounted at /etcd"
     assert Hints(now, "prod").of(step).startswith("mount it, then conclave start a -c prod;")
@@ -133,7 +133,7 @@ def test_no_step_but_a_start_is_performed_without_a_quorum_of_others(size):
 @pytest.mark.parametrize(
     ("facts", "cluster", "hint"),
     [
-        ({"space": space("fragmentation")}, "default", "conclave defrag running"),
+        ({"space": space("fragmentation")}, "default", "conclave defrag running -c default"),
         (
             {"space": space("fragmentation", has_alarm=True)},
             "a",
@@ -142,7 +142,8 @@ def test_no_step_but_a_start_is_performed_without_a_quorum_of_others(size):
         (
             {"space": space("unknown", quota_bytes=100 * MIB)},
             "default",
-            "conclave up --rolling --quota-backend-bytes 200MiB, or conclave repair  #",
+            "conclave up --rolling --quota-backend-bytes 200MiB -c default, "
+            "or conclave repair -c default  #",
         ),
         ({"space": space("unknown", has_alarm=True)}, "a", "conclave repair -c a  #"),
         (
