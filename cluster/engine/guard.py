@@ -32,12 +32,25 @@ def check_hit(
     Raises:
         Unsafe: they may not.
     """
+    _check_others_are_healthy(nodes, cut, now_ns)
+    if not quorum_loss:
+        _check_quorum_remains(nodes, hit, cut)
+
+
+def _check_others_are_healthy(nodes: Table, cut: Collection[str], now_ns: int) -> None:
+    """A problem that the drill has not caused may be a real incident. A fault would worsen it."""
     for node in nodes:
-        if trouble := "" if is_hit(node) or node.name in cut else _unhealthy_reason(node, now_ns):
-            raise Unsafe(f"refusing to inject a fault: {node.name} {trouble}", hint=HINT)
-    away = {*hit, *cut}
-    left = [node for node in nodes.serving if not node.learner and node.name not in away]
-    if len(left) < nodes.quorum_needed and not quorum_loss:
+        if is_hit(node) or node.name in cut:
+            continue
+        if reason := _unhealthy_reason(node, now_ns):
+            raise Unsafe(f"refusing to inject a fault: {node.name} {reason}", hint=HINT)
+
+
+def _check_quorum_remains(nodes: Table, hit: Collection[str], cut: Collection[str]) -> None:
+    """Without a quorum, the target's other clients can neither write nor read."""
+    voters = [node for node in nodes.serving if not node.learner]
+    left = [node for node in voters if node.name not in hit and node.name not in cut]
+    if len(left) < nodes.quorum_needed:
         raise Unsafe(
             f"{len(left)} of {nodes.voters} members would remain, but quorum requires "
             f"{nodes.quorum_needed}",
@@ -46,14 +59,14 @@ def check_hit(
 
 
 def is_hit(node: Node) -> bool:
-    """Whether a member is down or suspended because of conclave."""
-    if node.state is State.EXITED:
+    """Whether a member is down or paused because of conclave."""
+    if node.state is State.EXITED:  # a kill and a crash both lead to this state
         return node.exit is not None and node.exit["expected"]
     return node.state in (State.PAUSED, State.STOPPED, State.STOPPING)
 
 
-def _unhealthy_reason(node: Node, now_ns: int) -> str:
-    """Why a member is not healthy; "" = it is."""
+def _unhealthy_reason(node: Node, now_ns: int) -> str | None:
+    """Why a member is not healthy; None = it is."""
     if node.state is not State.RUNNING:
         return f"is {node.state.value}"
     page = node.page.status()
@@ -62,4 +75,6 @@ def _unhealthy_reason(node: Node, now_ns: int) -> str:
     if page.alarms:
         names = ", ".join(str(flag.name) for flag in AlarmFlag if page.alarms & flag)
         return f"has raised an alarm: {names}"
-    return "" if page.leader else "has no leader"
+    if not page.leader:
+        return "has no leader"
+    return None

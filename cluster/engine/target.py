@@ -10,7 +10,10 @@ permission.
 The rest of the supervisor treats the members like its own nodes: states, selectors, events, drills.
 It adds and removes no members, and leaves all of them running. It holds the lock that allows one
 drill at a time (`target_access`), and does only what the user has agreed to
-(`cluster.client.permission`). An *objection* is a reason why the drill has to end now.
+(`cluster.client.permission`).
+
+A *danger* is a threat to the target itself, such as an alarm. A drill stops at a danger, and also
+if it can no longer test what it has planned. The status has the reason as `target.objection`.
 """
 
 from __future__ import annotations
@@ -36,6 +39,7 @@ from conclave.cluster.faults.fault import InjectedFault, PauseFault
 from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.model.errors import BadRequest, StartFailed, Unsafe
 from conclave.cluster.model.external import NOT_ON_TARGETS
+from conclave.cluster.model.hints import command
 from conclave.cluster.model.state import State
 from conclave.cluster.observe.login import Login, Session
 from conclave.cluster.observe.observation import Observation
@@ -52,7 +56,9 @@ from conclave.node.faults.schema import CLIENTS, LinkFault
 from conclave.transport.tls import ClientFiles
 
 SILENCE_S: Final = 3.0
+"""The observer reconnects to a member after this time without a response."""
 RENEWAL_S: Final = 3.0
+"""The time between two renewals of the drill lock."""
 LOGIN_PAUSES_S: Final = (0.2, 0.2)
 """A drill times the return of a member, which has forgotten its token. So the pause stays short."""
 
@@ -91,9 +97,9 @@ class ObservedMember:
         self._has_start = False
         self.session = session
         self.replaced = attendant.replaced
-        self.objection = ""
-        """Why the drill has to end, by the last answer."""
-        self.version = ""
+        self.danger: str | None = None
+        """The danger that the last response shows."""
+        self.version: str | None = None
 
     def started_at(self, process_start: float) -> None:
         """Take the first start time only. A later one may belong to the next process."""
@@ -102,26 +108,35 @@ class ObservedMember:
             self._effect.started_at(process_start)
 
     def ended(self) -> None:
-        """Note the end of this process. The supervisor may not have recorded the exit yet."""
-        node = self._node
-        if node.exit["expected"] if node.exit else node.expected_exit or node.signalled:
+        """Note the end of this process. After a kill or a stop, another process must respond."""
+        if self._was_ended_by_fault():
             self._effect.ended()
 
+    def _was_ended_by_fault(self) -> bool:
+        node = self._node
+        if node.exit is not None:
+            return node.exit["expected"]
+        # The supervisor has not recorded the exit yet, but knows whether it has ordered one.
+        return bool(node.expected_exit or node.signalled)
+
     def answered(self, seen: Observation) -> None:
-        """Look at the effect of faults, the alarms, and the size of the database."""
-        self.version = seen.version
-        if self._node.state is not State.PAUSED:
+        """Check a response for the effect of faults, and for a danger."""
+        self.version = seen.version or None
+        if self._node.state is not State.PAUSED:  # so this response is not a failed pause
             self._effect.resumed()
         self._effect.answered(seen.commit, time.monotonic())
-        name, alarms = self._member.name, seen.alarm_names
-        if alarms:
-            self.objection = f"{name} reports the alarm {', '.join(alarms)}"
-        elif seen.database_bytes > self._member.database_bytes_max:
-            self.objection = (
-                f"the database of {name} has used half of the space that was left under its quota"
-            )
-        else:
-            self.objection = ""
+        self.danger = _danger_in(seen, self._member)
+
+
+def _danger_in(seen: Observation, member: TargetMember) -> str | None:
+    # Under an alarm, etcd refuses the writes of all its clients.
+    if seen.alarm_names:
+        return f"{member.name} reports the alarm {', '.join(seen.alarm_names)}"
+    # The drill's writes must end well before they raise NOSPACE.
+    if seen.database_bytes > member.database_bytes_max:
+        used = "half of the space that was left under its quota"
+        return f"the database of {member.name} has used {used}"
+    return None
 
 
 class TargetEngine(ExternalEngine[TargetCluster]):
@@ -145,18 +160,17 @@ class TargetEngine(ExternalEngine[TargetCluster]):
         self._tls = None if tls is None else Tls(tls)
         self._networks = MemberNetworks(self._network)
         self._served = asyncio.Event()
-        self._served.set()
+        self._served.set()  # an external etcd serves its clients all the time
         self._observing: set[asyncio.Task[None]] = set()
         self._observed: dict[str, ObservedMember] = {}
         self._effects = {name: Effect(name) for name in self._members}
-        self._uncut = False
+        self._has_unsupported_cut = False
         """Whether a fault cuts a link that no command of the target cuts."""
         self.permission = self._cluster.permission
-        self._refusal = ""
+        self._first_refusal: str | None = None
         """The first request of a program that the permission did not allow."""
-        voters = [member.endpoint for member in self._cluster.members if not member.learner]
-        self._access = TargetAccess(voters, self._cluster.tls, self.login())
-        self._voters = voters
+        self._voters = [member.endpoint for member in self._cluster.members if not member.learner]
+        self._access = TargetAccess(self._voters, self._cluster.tls, self.login())
         self._login = Login(self._cluster.user, self._secrets.password, self._tls, self.token())
         self._lock = DrillLock(self._access, self._cluster.permission, config.name)
         self._lock.take()
@@ -170,15 +184,17 @@ class TargetEngine(ExternalEngine[TargetCluster]):
         return msgspec.structs.replace(self._members[name].process, may_start=self.guard_of(name))
 
     def _network(self, name: str) -> OutsideOrder | None:
-        """What the attendant of a member's network needs. A partition may cut off a member that it
-        does not name.
+        """The order for the attendant of a member's network; None = it has no such commands.
 
         Raises:
             Unsafe: the member may not be cut off.
         """
+        # A partition may cut off a member that it does not name, so each one is checked here.
         self._cluster.permission.check_fault("partition", [name])
         network = self._members[name].network
-        return None if network is None else self.order_for(name, network, "-network")
+        if network is None:
+            return None
+        return self.order_for(name, network, "-network")
 
     def token(self) -> str:
         """A new token of the etcd user, if the target file names one."""
@@ -193,14 +209,13 @@ class TargetEngine(ExternalEngine[TargetCluster]):
         return self._members[name].endpoint
 
     def check_hit(self, nodes: Table, hit: Collection[str]) -> None:
-        """Refuse a fault if there is an objection, or as `guard.check_hit` does."""
-        if objection := self._objection():
-            raise Unsafe(
-                f"refusing to inject a fault: {objection}", hint="conclave target check FILE"
-            )
-        now_ns, quorum_loss = time.monotonic_ns(), self._cluster.permission.quorum_loss
-        check_hit(nodes, hit, self._networks.cut, now_ns, quorum_loss=quorum_loss)
-        for name in hit:  # a paused member is resumed for its end
+        """Refuse a fault if the drill has to stop, or as `guard.check_hit` does."""
+        if reason := self._reason_to_stop():
+            hint = command("target.check", "FILE")
+            raise Unsafe(f"refusing to inject a fault: {reason}", hint=hint)
+        quorum_loss = self._cluster.permission.quorum_loss
+        check_hit(nodes, hit, self._networks.cut, time.monotonic_ns(), quorum_loss=quorum_loss)
+        for name in hit:  # a paused member is resumed for its end, so it may respond again
             self._effects[name].resumed()
 
     def on_hit(self, node: Node) -> None:
@@ -210,71 +225,92 @@ class TargetEngine(ExternalEngine[TargetCluster]):
 
     def for_programs(self, status: StatusDocument) -> StatusDocument:
         """Add the members' releases, and the limits of the drill."""
-        if versions := {each.version for each in self._observed.values()} - {""}:
+        versions = {each.version for each in self._observed.values() if each.version}
+        if versions:
             status["etcd_version"] = ", ".join(sorted(versions))
         for node in status["nodes"]:
             if observed := self._observed.get(node["name"]):
-                node["version"] = observed.version or None
+                node["version"] = observed.version
         status["target"] = {
             "permission": msgspec.structs.asdict(self._cluster.permission),
-            "objection": self._objection(),
+            "objection": self._reason_to_stop() or "",
             "members": {name: member.endpoint for name, member in self._members.items()},
             "tls": status["tls"],
         }
         return status
 
     def on_refusal(self, reason: str) -> None:
-        """The drill has to end."""
-        self._refusal = self._refusal or reason
+        """The drill has to stop. Later refusals may only follow from the first."""
+        if not self._first_refusal:
+            self._first_refusal = reason
 
-    def _objection(self) -> str:
-        """Return why the drill has to end now; "" = it may go on.
-
-        After a fault without effect or a refused request, the drill would not test what it planned.
-        """
-        refusal = self._refusal
-        texts = (
-            self.danger(),
-            *(effect.missing for effect in self._effects.values()),
-            refusal and f"a request from your program was refused: {refusal}",
-        )
-        return next(filter(None, texts), "")
+    def _reason_to_stop(self) -> str | None:
+        """Why the drill has to stop now, the most serious reason first; None = it may go on."""
+        # Other clients depend on the target.
+        if danger := self.danger():
+            return danger
+        # After a fault without effect, the drill would pass without having tested anything.
+        for effect in self._effects.values():
+            if effect.missing:
+                return effect.missing
+        # After a refused request, the program no longer behaves as it does in production.
+        if self._first_refusal:
+            return f"a request from your program was refused: {self._first_refusal}"
+        return None
 
     def danger(self) -> str:
-        """Another drill, an alarm, or a database that grows towards its quota."""
+        """Another drill, an alarm, or a database that grows towards its quota; "" = none."""
+        # Each of two drills would count on the members that the other one takes down.
         if self._lock.rival:
             return f"another drill has taken over the target ({self._lock.rival})"
-        return next((each.objection for each in self._observed.values() if each.objection), "")
+        for member in self._observed.values():
+            if member.danger:
+                return member.danger
+        return ""
 
     def check_supported(self, fault: InjectedFault) -> None:
-        """Pauses, and cut links between members."""
-        cut = isinstance(fault, LinkFault) and CLIENTS not in (fault.sender, fault.to)
-        if not (cut or isinstance(fault, PauseFault)):
-            super().check_supported(fault)
+        """Accept the faults for which a target file has commands, and refuse all others."""
+        if isinstance(fault, PauseFault):
+            return
+        # The network commands cut a member off from its peers.
+        if isinstance(fault, LinkFault) and CLIENTS not in (fault.sender, fault.to):
+            return
+        super().check_supported(fault)
 
     def publish(self, faults: Iterable[InjectedFault]) -> None:
         """Cut the members off that reach no other, and restore the others."""
         links = {(fault.sender, fault.to) for fault in faults if isinstance(fault, LinkFault)}
-        cut = isolated({name: member.id for name, member in self._members.items()}, links)
-        cut_ids = {self._members[name].id for name in cut}
-        self._uncut = any(cut_ids.isdisjoint(link) for link in links)
-        for name in self._members.keys() - cut:
-            self._effects[name].restored()
+        ids = {name: member.id for name, member in self._members.items()}
+        cut = isolated(ids, links)
+        # The commands cut all links of a member or none. `settled` reports any other link.
+        cut_ids = {ids[name] for name in cut}
+        self._has_unsupported_cut = any(
+            sender not in cut_ids and receiver not in cut_ids for sender, receiver in links
+        )
+        for name in self._members:
+            if name not in cut:
+                self._effects[name].restored()
         self._networks.change(cut)
 
     async def settled(self) -> None:
-        """Wait until the networks are cut and restored."""
-        cut = self._networks.cut
+        """Wait until the networks are cut and restored.
+
+        Raises:
+            BadRequest: a fault cuts a link without isolating a member at its end.
+        """
+        ordered = self._networks.cut
         await self._networks.settled()
-        for name in cut & self._networks.cut:
-            self._effects[name].cut(time.monotonic())
-        if self._uncut:
+        for name in ordered:
+            if name in self._networks.cut:  # else it was healed meanwhile, and may commit again
+                self._effects[name].cut(time.monotonic())
+        if self._has_unsupported_cut:
             raise BadRequest(NOT_ON_TARGETS["link"])
 
     def on_forked(self, child: ForkedChild, node: Node, page_path: str) -> ForkedChild:
         """The child is the attendant. Note what is known about the member."""
         member = self._members[node.name]
-        node.learner, node.start_wait_ms = member.learner, 1e3 * member.process.start_timeout_s
+        node.learner = member.learner
+        node.start_wait_ms = 1e3 * member.process.start_timeout_s
         return child
 
     def on_spawned(self, node: Node, page_path: str) -> None:
@@ -282,12 +318,13 @@ class TargetEngine(ExternalEngine[TargetCluster]):
         attendant = node.attendant
         if attendant is None:
             return
-        if self._members[node.name].process.shell != LOCAL:
+        member = self._members[node.name]
+        if member.process.shell != LOCAL:
             node.program = None  # the process ID is that of another machine
-        member, effect = self._members[node.name], self._effects[node.name]
+        # A learner refuses logins, so its token comes from a voter.
         issuers = self._voters if member.learner else [member.endpoint]
         session = Session(self._login, lambda: issuers, LOGIN_PAUSES_S)
-        outsider = ObservedMember(member, node, attendant, session, effect)
+        outsider = ObservedMember(member, node, attendant, session, self._effects[node.name])
         self._observed[node.name] = outsider
         observed = Observed(
             pid=attendant.pid,

@@ -14,7 +14,7 @@ A member *differs* if it is in conflict with a quorum of voters that have none a
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import combinations, pairwise, permutations
 from typing import Final, Literal, NamedTuple, TypeAlias
@@ -65,6 +65,10 @@ class Difference(NamedTuple):
         return f"{name} differs from the majority: {self.text}"
 
 
+Conflicts: TypeAlias = Mapping[tuple[str, str], Difference]
+"""How the first member of a pair differs from the second. Each conflict is there in both orders."""
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Comparison:
     """The result, by the members' names."""
@@ -91,8 +95,9 @@ class Comparison:
 
     def not_seen(self) -> list[str]:
         """What was left out. Health already names a dispute, and the members that are missing."""
-        is_told = self.obstacle in ("", NO_MAJORITY) or self.dispute
-        return [] if is_told else [f"whether the members have the same keys: {self.obstacle}"]
+        if self.obstacle in ("", NO_MAJORITY) or self.dispute:
+            return []
+        return [f"whether the members have the same keys: {self.obstacle}"]
 
     def objection(self, name: str) -> str:
         """A sentence that says why no data may be taken from a member; "" = it may."""
@@ -114,38 +119,86 @@ class Comparison:
 
 def decide(readings: Mapping[str, Reading], voters: Collection[str]) -> Comparison:
     """Compare the members that have responded. `voters` are all, also those without a reading."""
-    quorum, present = quorum_of(len(voters)), sorted(readings.keys() & voters)
-    pairs = permutations(sorted(readings), 2)
-    conflicts = {(a, b): found for a, b in pairs if (found := _conflict(readings[a], readings[b]))}
-    majorities = [
-        group
-        for group in combinations(present, quorum)
-        if not any(pair in conflicts for pair in combinations(group, 2))
-    ]
-    differing = {
-        name: conflicts[name, group[0]]
-        for name in sorted(readings)
-        for group in majorities
-        if all((name, other) in conflicts for other in group)
+    conflicts = _conflicts(readings)
+    majorities = _majorities(readings, voters, conflicts)
+    differing = _differing(readings, majorities, conflicts)
+    # A conflict with a member that differs is explained. No majority decides the others.
+    undecided = [(a, b) for a, b in conflicts if a not in differing and b not in differing]
+    disputed = frozenset(name for pair in undecided for name in pair)
+    agreeing = {
+        name: reading
+        for name, reading in readings.items()
+        if name not in differing and name not in disputed
     }
-    open_pairs = [pair for pair in conflicts if not differing.keys() & pair]
-    disputed = frozenset(name for pair in open_pairs for name in pair)
-    rest = {name: readings[name] for name in readings.keys() - differing.keys() - disputed}
-    hashes = [rest[name].hash for name in present if name in rest]
-    alarms = {alarm for each in readings.values() for alarm in each.last.alarms or ()}
     return Comparison(
         differing=differing,
         disputed=disputed,
-        dispute=_dispute(disputed, open_pairs[0], conflicts[open_pairs[0]]) if open_pairs else "",
-        consistent=frozenset(name for name in rest if majorities and rest[name].last.leader),
-        verified=frozenset(
-            name for name, each in rest.items() if each.hash and hashes.count(each.hash) >= quorum
-        ),
-        alarmed=frozenset(
-            name
-            for name, each in readings.items()
-            if Alarm("CORRUPT", each.last.member_id) in alarms
-        ),
+        dispute=_dispute(disputed, undecided[0], conflicts[undecided[0]]) if undecided else "",
+        consistent=_consistent(agreeing, majorities),
+        verified=_verified(agreeing, voters),
+        alarmed=_alarmed(readings),
+    )
+
+
+def _conflicts(readings: Mapping[str, Reading]) -> Conflicts:
+    conflicts = {}
+    for a, b in permutations(sorted(readings), 2):
+        if difference := _conflict(readings[a], readings[b]):
+            conflicts[a, b] = difference
+    return conflicts
+
+
+def _majorities(
+    readings: Mapping[str, Reading], voters: Collection[str], conflicts: Conflicts
+) -> list[tuple[str, ...]]:
+    """Each quorum of voters that have responded, and have no conflict among themselves."""
+    responding = [name for name in sorted(readings) if name in voters]
+    return [
+        group
+        for group in combinations(responding, quorum_of(len(voters)))
+        if not any(pair in conflicts for pair in combinations(group, 2))
+    ]
+
+
+def _differing(
+    readings: Mapping[str, Reading], majorities: Sequence[tuple[str, ...]], conflicts: Conflicts
+) -> dict[str, Difference]:
+    """A conflict with only a part of a majority does not show which side is wrong."""
+    differing = {}
+    for name in sorted(readings):
+        for majority in majorities:
+            if all((name, other) in conflicts for other in majority):
+                differing[name] = conflicts[name, majority[0]]
+    return differing
+
+
+def _consistent(
+    agreeing: Mapping[str, Reading], majorities: Sequence[tuple[str, ...]]
+) -> frozenset[str]:
+    # Without a majority, the lack of a conflict may only be a lack of responses.
+    if not majorities:
+        return frozenset()
+    # A member without a leader has too little in its reading to be in conflict.
+    return frozenset(name for name, reading in agreeing.items() if reading.last.leader)
+
+
+def _verified(agreeing: Mapping[str, Reading], voters: Collection[str]) -> frozenset[str]:
+    """A learner can be verified, but its hash does not count toward the quorum."""
+    votes = [reading.hash for name, reading in agreeing.items() if name in voters]
+    return frozenset(
+        name
+        for name, reading in agreeing.items()
+        if reading.hash is not None and votes.count(reading.hash) >= quorum_of(len(voters))
+    )
+
+
+def _alarmed(readings: Mapping[str, Reading]) -> frozenset[str]:
+    """The report of any member counts, because the corrupt one may not have applied the alarm."""
+    alarms = {alarm for reading in readings.values() for alarm in reading.last.alarms or ()}
+    return frozenset(
+        name
+        for name, reading in readings.items()
+        if Alarm("CORRUPT", reading.last.member_id) in alarms
     )
 
 
@@ -157,6 +210,8 @@ def _dispute(names: Collection[str], pair: tuple[str, str], example: Difference)
 
 
 def _conflict(own: Reading, other: Reading) -> Difference | None:
+    """The first aspect of the table above in which two members differ. Each one explains those
+    after it. A value that either member has not reported is not a conflict."""
     a, b = own.last.cluster_id, other.last.cluster_id
     if a and b and a != b:
         return Difference("cluster", f"it belongs to a different cluster, {a:x} instead of {b:x}")
@@ -172,12 +227,19 @@ def _conflict(own: Reading, other: Reading) -> Difference | None:
     if _is_ahead(own, other) or _is_ahead(other, own):
         revisions = f"{own.last.revision} instead of {other.last.revision}"
         return Difference("revision", f"after the same log entries, its revision is {revisions}")
-    if own.hash and other.hash and own.hash[:2] == other.hash[:2] and own.hash != other.hash:
-        values = f"{own.hash.value} instead of {other.hash.value}"
-        return Difference(
-            "hash", f"its keys at revision {own.hash.revision} have the hash {values}"
-        )
-    return None
+    return _hash_conflict(own.hash, other.hash)
+
+
+def _hash_conflict(own: Hash | None, other: Hash | None) -> Difference | None:
+    if own is None or other is None:
+        return None
+    # A hash covers the history from the compaction to its revision, so both must be equal.
+    if own.revision != other.revision or own.compacted != other.compacted:
+        return None
+    if own.value == other.value:
+        return None
+    values = f"{own.value} instead of {other.value}"
+    return Difference("hash", f"its keys at revision {own.revision} have the hash {values}")
 
 
 def _is_ahead(own: Reading, other: Reading) -> bool:
@@ -189,9 +251,11 @@ def _is_ahead(own: Reading, other: Reading) -> bool:
 
     Source: etcd server/etcdserver/api/v3rpc/maintenance.go (Status).
     """
-    return any(
-        status.leader and 0 < status.commit <= before.applied and status.revision > after.revision
-        for status in own.statuses
-        for before, after in pairwise(other.statuses)
-        if after.revision
-    )
+    for status in own.statuses:
+        if not status.leader or status.commit <= 0:
+            continue
+        for before, after in pairwise(other.statuses):
+            has_all_entries = status.commit <= before.applied
+            if has_all_entries and after.revision and status.revision > after.revision:
+                return True
+    return False

@@ -49,6 +49,8 @@ class Verdict:
 
 
 class Testimony(NamedTuple):
+    """Whether a witness had contact with a member, at `at_s` or later."""
+
     witness: PolledMember
     hears: bool
     at_s: float
@@ -59,15 +61,15 @@ def verdict_of(member: PolledMember, evidence: Evidence, now_s: float) -> Verdic
     if member.responds:
         return _by_own_reads(member)
     silence = f"does not respond ({member.error})"
+    # If no member responds, the supervisor's own link may have failed.
     if is_blind(evidence, now_s):
         return Verdict(state=State.UNKNOWN, reason=("unreachable", silence))
     if not member.has_started:
         return Verdict(state=State.UNKNOWN, reason=("starting", "was added, but has not started"))
-    if sum(each.endpoint == member.endpoint for each in _readings(member, member)) >= 2:
+    # Its process runs and is reachable, so the silence is its own.
+    if _serves_metrics(member):
         return Verdict(reason=("silent", f"serves its metrics, but {silence}"))
-    found = filter(None, (ask(member, evidence, now_s) for ask in (_testimony, _own_testimony)))
-    newest = max(found, key=lambda each: each.at_s, default=None)
-    testimony = _confirmation(member, evidence, now_s) or newest
+    testimony = _best_testimony(member, evidence, now_s)
     if testimony is None:
         return Verdict(
             state=State.UNKNOWN,
@@ -75,16 +77,27 @@ def verdict_of(member: PolledMember, evidence: Evidence, now_s: float) -> Verdic
             is_pending=now_s - member.changed_s < WITNESS_S,
         )
     witness = testimony.witness
+    if testimony.hears and witness is member:
+        return Verdict(contact_s=testimony.at_s, witness="it reports through another endpoint")
     if testimony.hears:
-        text = (
-            "it reports through another endpoint"
-            if witness is member
-            else f"{witness.name} hears it"
-        )
-        return Verdict(contact_s=testimony.at_s, witness=text)
+        return Verdict(contact_s=testimony.at_s, witness=f"{witness.name} hears it")
     if testimony.is_asked_for_votes:
         return Verdict(reason=("out-of-touch", f"has no leader: it asks {witness.name} for votes"))
     return _unheard(member, witness, silence)
+
+
+def _serves_metrics(member: PolledMember) -> bool:
+    """Whether its own endpoint has served metrics twice during its silence."""
+    at_own_port = [each for each in _readings(member, member) if each.endpoint == member.endpoint]
+    return len(at_own_port) >= 2
+
+
+def _best_testimony(member: PolledMember, evidence: Evidence, now_s: float) -> Testimony | None:
+    # A read is a proof, and metrics are only an indication.
+    if confirmation := _confirmation(member, evidence, now_s):
+        return confirmation
+    found = [_testimony(member, evidence, now_s), _own_testimony(member, evidence, now_s)]
+    return max(filter(None, found), key=lambda each: each.at_s, default=None)
 
 
 def since(member: PolledMember, verdict: Verdict, asked_s: float) -> Verdict:
@@ -160,7 +173,7 @@ def _confirmation(member: PolledMember, evidence: Evidence, now_s: float) -> Tes
         if read is None or read.leader != member.id or read.sent_s < member.changed_s:
             continue
         if now_s - read.ended_s < patience_s(peer.delay_s, evidence.is_balanced):
-            found.append(Testimony(peer, True, read.sent_s))
+            found.append(Testimony(peer, hears=True, at_s=read.sent_s))
     return max(found, key=lambda each: each.at_s, default=None)
 
 
@@ -170,10 +183,10 @@ def _own_testimony(member: PolledMember, evidence: Evidence, now_s: float) -> Te
     led_s = member.observed_s if is_led else NEVER
     read_s = max((each.sent_s for each in member.reads), default=NEVER)
     if max(led_s, read_s) > max(member.changed_s, now_s - WITNESS_S):
-        return Testimony(member, True, max(led_s - ELECTION_S_MAX, read_s))
+        return Testimony(member, hears=True, at_s=max(led_s - ELECTION_S_MAX, read_s))
     for before, last in intervals(_readings(member, member))[-1:]:
         if now_s - last.asked_s < WITNESS_S and _has_sent(evidence.leader, before, last):
-            return Testimony(member, True, before.asked_s)
+            return Testimony(member, hears=True, at_s=before.asked_s)
     return None
 
 
@@ -202,26 +215,47 @@ def _testimony_of(peer: PolledMember, member: PolledMember, evidence: Evidence) 
     """Heartbeats pass between the leader and each member. A follower sends messages to another
     follower only to ask for votes, so its keep-alives decide (`links`)."""
     readings = _readings(peer, member)
-    is_active = member.id in peer.metrics[-1].active_peers
-    if readings and member.is_port_closed and member.endpoint and not is_active:
-        return Testimony(peer, False, readings[-1].asked_s)
+    is_connected = member.id in peer.metrics[-1].active_peers
+    # A closed port and a closed peer connection agree, so one reading is enough.
+    if readings and member.is_port_closed and member.endpoint and not is_connected:
+        return Testimony(peer, hears=False, at_s=readings[-1].asked_s)
+    # The other rules compare counters.
     if len(readings) < 2:
         return None
     before, last = readings[-2:]
+    # Heartbeats or requests for votes pass between these two, so the bytes must grow.
     if last.is_leader or not last.has_leader or member.id == evidence.leader:
-        return Testimony(peer, _has_sent(member.id, before, last), before.asked_s)
-    if not intervals(readings) or last.asked_s < evidence.elected_s:  # the member may have led
+        return Testimony(peer, hears=_has_sent(member.id, before, last), at_s=before.asked_s)
+    # Before the last election the member may have led, and its heartbeats would count as votes.
+    if not intervals(readings) or last.asked_s < evidence.elected_s:
         return None
-    campaigns = any(_has_sent(member.id, *pair) for pair in intervals(readings))
-    if campaigns or not is_active:
-        return Testimony(peer, False, before.asked_s, campaigns and is_active)
-    others = [each for each in evidence.members.values() if each.id != evidence.leader]
-    suspects = sum(each.id in last.active_peers and not each.responds for each in others)
+    if not is_connected:
+        return Testimony(peer, hears=False, at_s=before.asked_s)
+    # Both are followers, so a message is a request for a vote.
+    if any(_has_sent(member.id, *pair) for pair in intervals(readings)):
+        return Testimony(peer, hears=False, at_s=before.asked_s, is_asked_for_votes=True)
+    return _by_keep_alives(peer, member, evidence, readings)
+
+
+def _by_keep_alives(
+    peer: PolledMember, member: PolledMember, evidence: Evidence, readings: list[Metrics]
+) -> Testimony | None:
+    """The metrics show how many peers have sent no keep-alives, but not which ones."""
     silent = silent_peers(readings, member.id)
-    if silent is None or 0 < silent < suspects:
+    if silent is None:
         return None
-    is_complete = silent_peers(readings[-2:], member.id) == 0
-    return Testimony(peer, not silent, (before if is_complete else readings[0]).asked_s)
+    suspects = [
+        each
+        for each in evidence.members.values()
+        if each.id != evidence.leader and each.id in readings[-1].active_peers and not each.responds
+    ]
+    # Only some of the suspects are silent, and the member may be one of the others.
+    if 0 < silent < len(suspects):
+        return None
+    # If the last interval alone has all keep-alives, the contact is as recent as its start.
+    is_recent = silent_peers(readings[-2:], member.id) == 0
+    first = readings[-2] if is_recent else readings[0]
+    return Testimony(peer, hears=silent == 0, at_s=first.asked_s)
 
 
 def _has_sent(sender: int, before: Metrics, after: Metrics) -> bool:
