@@ -8,20 +8,19 @@ from collections.abc import Mapping
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
-from conclave.cluster.diagnosis.sample import Caller, Keyspace, MemberSample, Sample
+from conclave.cluster.diagnosis.sample import Caller, Durations, Keyspace, MemberSample, Sample
 from conclave.cluster.measurement.access import Access
 from conclave.cluster.measurement.callers import callers_at
-from conclave.cluster.measurement.counts import fill
 from conclave.cluster.measurement.keyspace import survey_keyspace
 from conclave.cluster.measurement.machine import find_members
 from conclave.cluster.measurement.probes import Prober, accepts_connections
 from conclave.cluster.model.diagnosis import DiagnosedMember
 from conclave.cluster.model.state import State
 from conclave.cluster.observe.login import Login, Session
-from conclave.cluster.observe.metrics import Metrics
-from conclave.cluster.observe.rates import has_restarted
+from conclave.cluster.observe.metrics import Histogram, Metrics
+from conclave.cluster.observe.rates import added, growth, has_restarted
 from conclave.cluster.observe.reader import Reader
 from conclave.cluster.observe.tls import Tls
 from conclave.cluster.supervisor.supervisor import Supervisor
@@ -33,6 +32,9 @@ METRICS_S: Final = 0.25
 OUTER_METRICS_S: Final = 2.0
 """The same for the first and the last reading."""
 ROLES: Final = {False: "follower", True: "learner"}
+OBSERVATION: Final = frozenset({"Check", "MemberList", "Status"})
+"""The methods that observers call. They are not load."""
+K = TypeVar("K")
 
 
 class ObservedMembers:
@@ -95,7 +97,7 @@ class ObservedMembers:
             if (now := self._readings.get(name)) is not (before := self._sampled.get(name)):
                 assert now is not None
                 if before is not None and not has_restarted(before, now):
-                    fill(member, before, now, names)
+                    _add_growth(member, before, now, names)
                     self._follow_disk(name, member, now)
                 self._sampled[name] = now
             member.is_defragmenting = bool(
@@ -187,3 +189,49 @@ class ObservedMembers:
             member.disk_wait_ms = round((time.monotonic() - since_s) * 1e3)
         else:
             self._waits_since_s.pop(name, None)
+
+
+def _add_growth(
+    member: MemberSample, before: Metrics, now: Metrics, names: Mapping[int, str]
+) -> None:
+    """Add the growth of the counters of one process.
+
+    Args:
+        names: the name of each member, by its ID.
+    """
+
+    def by_peer(first: Mapping[int, float], last: Mapping[int, float]) -> dict[str, int]:
+        return {names[peer]: size for peer, size in _grown(first, last).items() if peer in names}
+
+    member.syncs = _durations(before.syncs, now.syncs)
+    if now.is_conclave:  # etcd's own round trips are averages over minutes
+        trips = {
+            names[peer]: _durations(before.round_trips.get(peer), each)
+            for peer, each in now.round_trips.items()
+            if peer in names
+        }
+        member.round_trips = {name: each for name, each in trips.items() if each.count}
+    else:
+        member.commits = _durations(before.commits, now.commits)
+    member.peer_bytes = by_peer(before.received_bytes, now.received_bytes)
+    member.peer_sent_bytes = by_peer(before.sent_bytes, now.sent_bytes)
+    requests = _grown(before.requests, now.requests)
+    member.requests = {method: n for method, n in requests.items() if method not in OBSERVATION}
+    member.puts = int(growth(before.puts, now.puts))
+    member.watch_events = int(growth(before.watch_events, now.watch_events))
+    member.sent_bytes = int(growth(before.client_sent_bytes, now.client_sent_bytes))
+    member.received_bytes = int(growth(before.client_received_bytes, now.client_received_bytes))
+    member.cpu_ms = round(growth(before.cpu_s, now.cpu_s) * 1e3)
+    member.database_bytes = now.database_bytes
+    member.in_use_bytes = now.in_use_bytes
+    member.quota_bytes = now.quota_bytes
+
+
+def _durations(before: Histogram | None, now: Histogram) -> Durations:
+    new = added(before, now)
+    return Durations(new.count, round(new.sum_s * 1e3, 1))
+
+
+def _grown(before: Mapping[K, float], now: Mapping[K, float]) -> dict[K, int]:
+    """The growth of each counter that has grown."""
+    return {key: n for key, value in now.items() if (n := int(growth(before.get(key), value)))}
