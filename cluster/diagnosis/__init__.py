@@ -1,8 +1,14 @@
 """Finds out why a cluster is unwell. Pure: measurements go in, and causes come out.
 
-    samples ──► signals ──► rules: down, space, load, disk, cpu, network, undecided,
-                                   reasons ──► causes ──► advice, which adds the `steps`
-    events ──► incident ──► hindsight, which gives the rules the samples of each incident
+    samples ──► signals ──► rules ──► causes ──► advice
+    events ──► incident ──► hindsight ──► rules
 
 `cluster.measurement` takes the samples. No rule knows which faults were injected.
+
+    sample, signals                        the measurements, and a few numbers for each member
+    rules, finding                         the order of the rules, and the result of one
+    down, space, load, disk, cpu, network  one rule for each cause
+    undecided, reasons                     the symptoms and health reasons that no rule explains
+    advice                                 joins the causes with the steps of `cluster.repair`
+    incident, hindsight                    find past incidents, and choose their samples
 """

@@ -6,6 +6,13 @@
     cluster.observe ──► route, scraper ──► evidence ──► verdict ──► view ──► the health
     (reads a member)    (poll endpoints)                (pure)       └─► tracker ──► nodes, leader
 
-`monitor` chooses the endpoints to poll. `history` compares the evidence with the cluster's past.
-`engine` runs all that in a supervisor, and `look` once.
+The other modules:
+
+    engine, look           run all that in a supervisor, or once
+    description, machine   how to reach the cluster, and the machine of a member
+    monitor                chooses the endpoints to poll
+    links, latency         silent links and heartbeat latency, from the metrics
+    history, history_file  compare the evidence with the cluster's past
+    certificates           watches the certificates for their expiry
+    rows                   keeps a row for each member in the supervisor's table
 """

@@ -1,4 +1,7 @@
 """The supervisor's own measurements, and its records of incidents.
 
-`recorder` takes samples with `passive`, and writes `incident_file`. `incidents` reads that file.
+passive, growth  take samples without a request
+recorder         finds the present causes, and records each incident
+incident_file    the file of those records
+incidents        explains the past from that file and the events
 """
