@@ -85,7 +85,7 @@ def with_causes(now: Situation, causes: Sequence[Cause]) -> Situation:
 def advised(causes: Sequence[Cause], now: Situation, cluster: str) -> list[Cause]:
     """The causes of the present, each with the hint of its step."""
     now = with_causes(now, causes)
-    steps, hints = next_steps(now), Hints(now, cluster, others_run=True)
+    steps, hints = next_steps(now), Hints(now, cluster)
 
     def with_hint(cause: Cause) -> Cause:
         if (step := step_for(cause, steps)) is None:

@@ -138,7 +138,8 @@ def _reason(seen: Signals, member: Member) -> tuple[str, str, dict[str, Any]]:
         processes = seen.measured.busy_processes
         names = [f"{e.name} (pid {e.pid}, {e.cpu_percent:.0f} % of a core)" for e in processes]
         text = f"It waits for a CPU {percent(member.queued)} of the time."
-        text += f" The busiest other processes are {listed(names)}." * bool(names)
+        if names:
+            text += f" The busiest other processes are {listed(names)}."
         details = {"kind": "busy", "processes": msgspec.to_builtins(processes)}
         return text, "give the other processes less CPU time, or another machine", details
     step = f"look for a CPU limit, busy processes, swapping or steal time where {member.name} runs"

@@ -8,16 +8,17 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from statistics import median_low
-from typing import Final
+from typing import Final, NamedTuple
 
 from conclave.cluster.diagnosis.finding import (
     OUTAGE_MS,
     Finding,
     beside,
-    command,
     found_at,
+    rendered,
 )
 from conclave.cluster.diagnosis.signals import RAFT_BYTES, Member, Signals
+from conclave.cluster.model.hints import command
 from conclave.wording import format_measured, format_size, listed, noun_for
 
 SLOW_MS: Final = 20.0
@@ -36,17 +37,27 @@ OUTLIER: Final = 4.0
 """A disk stands out if its syncs take so many times as long as those of the others."""
 FULL_BYTES: Final = 4 << 20
 """A disk with less free space counts as full."""
-FAILURES: Final = {"no space left": "was full", "input/output error": "has failed"}
-"""The system's errors in the exit of a member, and what each says about its disk."""
-STEPS: Final = {
-    "is full": "free space there",
-    "was full": "check that it has enough space now",
-    "has failed": "read the kernel's log with dmesg",
+
+
+class Failure(NamedTuple):
+    """A state in which a disk takes no writes."""
+
+    kind: str
+    words: str
+    """They follow `its disk`."""
+    step: str
+
+
+IS_FULL: Final = Failure("full", "is full", "free space there")
+FAILURES: Final = {
+    "no space left": Failure("full", "was full", "check that it has enough space now"),
+    "input/output error": Failure("failed", "has failed", "read the kernel's log with dmesg"),
 }
+"""The system's errors in the exit of a member, and what each says about its disk."""
 
 
 def find(seen: Signals, earlier: Sequence[Finding]) -> Iterator[Finding]:
-    broken = [each for each in seen.members.values() if has_failed(each) or _is_full(each)]
+    broken = [each for each in seen.members.values() if failure_at_exit(each) or _is_full(each)]
     if broken:
         # Members that are all out of space get one finding.
         is_shared = len(broken) > 1 and all(map(_is_full, broken))
@@ -66,10 +77,10 @@ def not_seen(seen: Signals, findings: Sequence[Finding]) -> Iterator[str]:
         yield f"the {noun_for(len(idle), 'disk')} of {listed(idle)}: nothing was synced meanwhile"
 
 
-def has_failed(member: Member) -> str:
-    """What the exit of a member says about its disk; "" = nothing."""
+def failure_at_exit(member: Member) -> Failure | None:
+    """What the exit of a member says about its disk."""
     exits = " ".join(each.exit for each in member.samples).lower()
-    return next((words for error, words in FAILURES.items() if error in exits), "")
+    return next((failure for error, failure in FAILURES.items() if error in exits), None)
 
 
 def _is_full(member: Member) -> bool:
@@ -103,7 +114,9 @@ def _is_slow(seen: Signals, member: Member, earlier: Sequence[Finding]) -> bool:
     # Whether its silences are pauses of the process. Otherwise they may be waits for the disk.
     pauses = member.is_held or not member.last.lateness_includes_disk
     has_load = any(each.cause == "load" for each in earlier)
-    stall_ms = max(STALL_MS * (1 + has_load), 2 * member.silence_ms * pauses)
+    stall_ms = 2 * STALL_MS if has_load else STALL_MS
+    if pauses:
+        stall_ms = max(stall_ms, 2 * member.silence_ms)
     if _stall_ms(member) >= stall_ms or _hangs(seen, member):
         return True
     sync_ms = _sync_ms(member)
@@ -142,7 +155,8 @@ def _slow(seen: Signals, member: Member, *, is_shared: bool) -> Finding:
         evidence["other_sync_ms"] = max(others.values())
     if member.reads_ms:
         evidence["read_ms"] = read_ms = member.wait_ms(member.reads_ms)
-        text += f" Reads at {member.name} take {format_measured(read_ms)}." * (read_ms >= SLOW_MS)
+        if read_ms >= SLOW_MS:
+            text += f" Reads at {member.name} take {format_measured(read_ms)}."
     node = None if is_shared else member.name
     where = "the members' disks" if is_shared else f"the disk of {node}"
     return Finding(
@@ -159,25 +173,27 @@ def _slow(seen: Signals, member: Member, *, is_shared: bool) -> Finding:
 
 def _broken(seen: Signals, members: Sequence[Member]) -> Finding:
     member, names = members[0], [each.name for each in members]
-    words = "is full" if _is_full(member) else has_failed(member)
+    failure = IS_FULL if _is_full(member) else failure_at_exit(member)
+    assert failure is not None
     ending = next((e.exit for each in members for e in reversed(each.samples) if e.exit), "")
     free = member.processes[-1].disk_free_bytes if member.processes else None
-    sentences = (
-        [f"It has {format_size(free)} left now."] if free is not None and "full" in words else []
-    )
+    sentences = []
+    if free is not None and failure.kind == "full":
+        sentences.append(f"It has {format_size(free)} left now.")
     sentences += [f"A process ended with {ending}."] if ending else []
-    step = STEPS[words]
+    step = failure.step
     if ending:
-        step += f", then {command(seen.measured, 'status')} says how to start {listed(names)}"
+        status = rendered(seen.measured, command("status"))
+        step += f", then {status} says how to start {listed(names)}"
     return Finding(
         cause="disk",
         node=member.name if len(members) == 1 else None,
-        summary=f"its disk {words}"
+        summary=f"its disk {failure.words}"
         if len(members) == 1
-        else f"the disk of {listed(names)} {words}",
+        else f"the disk of {listed(names)} {failure.words}",
         text=" ".join(sentences),
         evidence={} if free is None else {"free_bytes": free},
-        details={"kind": words.split()[-1], **({"exit": ending} if ending else {})},
+        details={"kind": failure.kind, **({"exit": ending} if ending else {})},
         next=step,
         weight_ms=2 * OUTAGE_MS,  # before the outages that follow from it
     )

@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from conclave.cluster.diagnosis.disk import has_failed
-from conclave.cluster.diagnosis.finding import OUTAGE_MS, Finding, command
+from conclave.cluster.diagnosis.disk import failure_at_exit
+from conclave.cluster.diagnosis.finding import OUTAGE_MS, Finding, rendered
 from conclave.cluster.diagnosis.signals import Member, Signals
+from conclave.cluster.model.hints import command
 from conclave.wording import format_measured
 
 PAUSE_MS: Final = 2_900.0
@@ -22,7 +23,7 @@ def find(seen: Signals, earlier: Sequence[Finding]) -> Iterator[Finding]:
     for member in seen.members.values():
         presences = {each.presence for each in member.samples}
         if "down" in presences:
-            if not has_failed(member):  # else the rule `disk` names the cause of the exit
+            if not failure_at_exit(member):  # else the rule `disk` names the cause of the exit
                 yield _exited(seen, member)
         elif "paused" in presences or _is_frozen(member):
             yield _paused(seen, member)
@@ -59,7 +60,7 @@ def _exited(seen: Signals, member: Member) -> Finding:
         else "Its port was closed, and its peers did not hear it. How it ended is not known.",
         evidence={"down_s": _seconds(member, "down")},
         details={"kind": "exited", **({"exit": ending} if ending else {})},
-        next=command(measured, f"logs {name}")
+        next=rendered(measured, command("logs", name))
         if measured.runs_members
         else f"read the log of {name} on its machine",
         weight_ms=OUTAGE_MS,
@@ -73,9 +74,11 @@ def _paused(seen: Signals, member: Member) -> Finding:
     lasts &= not measured.is_past
     is_known = member.was_stopped or _seconds(member, "paused") > 0
     if lasts and last.presence == "paused":
-        step = command(measured, f"resume {name}")
+        step = rendered(measured, command("resume", name))
+    elif is_known and lasts:
+        step = "find the program that has stopped it; kill -CONT resumes it"
     elif is_known:
-        step = "find the program that has stopped it" + "; kill -CONT resumes it" * lasts
+        step = "find the program that has stopped it"
     else:
         step = f"look for a debugger or a frozen cgroup that holds {name}. Otherwise, restart it"
     why = "A signal stopped its process" if is_known else "Its machine is up"
@@ -93,7 +96,7 @@ def _paused(seen: Signals, member: Member) -> Finding:
 
 def _starting(seen: Signals, member: Member) -> Finding:
     measured, name = seen.measured, member.name
-    own_step = command(measured, f"logs {name}")
+    own_step = rendered(measured, command("logs", name))
     return Finding(
         cause="down",
         node=name,

@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from conclave.cluster.diagnosis.sample import Measurements
 from conclave.cluster.model.diagnosis import Cause, CauseKind
+from conclave.cluster.model.hints import Command, Hint
 from conclave.wording import format_measured, listed
 
 OUTAGE_MS: Final = 10_000.0
@@ -45,11 +46,15 @@ def found_at(findings: Iterable[Finding], node: str | None, *causes: CauseKind) 
     return [each for each in findings if each.cause in causes and each.node in (node, None)]
 
 
-def command(measured: Measurements, words: str) -> str:
-    """A command for the diagnosed cluster, and for no other."""
+def rendered(measured: Measurements, hint: Hint) -> str:
+    """The text of a hint for `next`. Its commands reach the diagnosed cluster, and no other."""
     if measured.cluster:
-        return f"conclave {words} -c {measured.cluster}"
-    return f"conclave {words} --endpoints URL"
+        return str(hint.on(measured.cluster))
+
+    def at_endpoints(each: Command) -> Command:
+        return each._replace(options=(*each.options, ("endpoints", "URL")))
+
+    return str(hint.replacing(at_endpoints))
 
 
 def percent(fraction: float) -> str:

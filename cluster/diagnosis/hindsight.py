@@ -22,6 +22,7 @@ from conclave.cluster.diagnosis.incident import Loss, Period
 from conclave.cluster.diagnosis.rules import diagnose
 from conclave.cluster.diagnosis.sample import Measurements, Sample
 from conclave.cluster.model.diagnosis import Cause
+from conclave.cluster.model.hints import command
 
 BEFORE_S: Final = 3.0
 """Samples count from this long before an incident, because its cause precedes it."""
@@ -221,7 +222,7 @@ def undecided(period: Period, cluster: str, *, is_recorded: bool) -> Cause:
     )
     leaders = list(dict.fromkeys(loss.leader for loss in period.losses if not loss.is_intended))
     logs = f"the log of {' and '.join(leaders[:3])}" if leaders else "the members' logs"
-    command = f"conclave diagnose -c {cluster}"
+    diagnosis = command("diagnose").on(cluster)
     return {
         "cause": "undecided",
         "node": None,
@@ -229,7 +230,7 @@ def undecided(period: Period, cluster: str, *, is_recorded: bool) -> Cause:
         "text": f"{text} The health was: {period.reasons}." if period.reasons else text,
         "evidence": {} if period.ended is None else {"duration_ms": _duration_ms(period)},
         "details": {},
-        "next": f"read {logs} of that time; if it happens again, run {command} while it lasts",
+        "next": f"read {logs} of that time; if it happens again, run {diagnosis} while it lasts",
     }
 
 

@@ -91,7 +91,9 @@ class Period:
             self.notes.append(text)
 
     def document(self, causes: list[Cause]) -> Incident:
-        notes = [*self.notes[:NOTES_MAX], *["and more"] * (len(self.notes) > NOTES_MAX)]
+        notes = self.notes[:NOTES_MAX]
+        if len(self.notes) > NOTES_MAX:
+            notes.append("and more")
         summary = "; ".join(notes) or self.reasons or "the cluster was slow"
         return {
             "began": moment_text(self.began),

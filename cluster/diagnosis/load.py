@@ -10,9 +10,9 @@ from collections.abc import Iterator, Sequence
 from statistics import median_low
 from typing import Any, Final
 
-from conclave.cluster.diagnosis.finding import OUTAGE_MS, Finding, command, percent
+from conclave.cluster.diagnosis.finding import OUTAGE_MS, Finding, percent, rendered
 from conclave.cluster.diagnosis.signals import Member, Signals, total
-from conclave.cluster.model.hints import for_cluster, free_connections_hint
+from conclave.cluster.model.hints import Hint, command, free_connections_hint
 from conclave.wording import format_measured, format_size
 
 HEAVY_REQUESTS: Final = 600.0
@@ -53,7 +53,9 @@ def find(seen: Signals, earlier: Sequence[Finding]) -> Iterator[Finding]:
     is_alone = all(measure(busiest) >= UNEVEN * measure(e) for e in seen.others(busiest))
     cpu = _wanted_cpu(busiest) if is_alone else busiest.cpu
     # A load delays its own member, or most of them.
-    delay_ms = max(median_low(map(_delay_ms, members)), _delay_ms(busiest) * is_alone)
+    delay_ms = median_low(map(_delay_ms, members))
+    if is_alone:
+        delay_ms = max(delay_ms, _delay_ms(busiest))
     if delay_ms >= DELAY_MS and (is_heavy or (cpu >= EXPENSIVE_CPU and busiest.requests)):
         yield _overload(seen, [busiest] if is_alone else members, busiest, delay_ms)
     elif not is_heavy:
@@ -171,12 +173,14 @@ def _main_request(member: Member) -> str:
 
 def _defragmentation(member: Member) -> Finding:
     wait_ms = _delay_ms(member)
+    text = "It rewrites its database."
+    if wait_ms >= DELAY_MS:
+        text += f" Other requests wait {format_measured(wait_ms)}."
     return Finding(
         cause="load",
         node=member.name,
         summary="it is being defragmented",
-        text="It rewrites its database."
-        + f" Other requests wait {format_measured(wait_ms)}." * (wait_ms >= DELAY_MS),
+        text=text,
         evidence={"wait_ms": wait_ms, "database_bytes": member.last.database_bytes},
         details={"request": "Defragment"},
         next="wait until that ends. Defragment one member at a time, and never the leader",
@@ -192,9 +196,9 @@ def _full_ports(seen: Signals) -> Iterator[Finding]:
         if not ports:
             continue
         port, lasts = ports[-1], member.last.full_port is not None and not measured.is_past
-        hint = for_cluster(
-            measured.cluster, free_connections_hint(name, port.number), others_run=True
-        )
+        hint = free_connections_hint(name, port.number)
+        if not lasts:
+            hint = Hint(command("health"), " shows whether it still does")
         yield Finding(
             cause="load",
             node=name,
@@ -203,6 +207,6 @@ def _full_ports(seen: Signals) -> Iterator[Finding]:
             "A client may open connections, and never close them.",
             evidence={"connections_count": port.connections},
             details={"kind": "connections"},
-            next=hint if lasts else f"{command(measured, 'health')} shows whether it still does",
+            next=rendered(measured, hint),
             weight_ms=OUTAGE_MS,
         )

@@ -9,11 +9,12 @@ from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
-from conclave.cluster.diagnosis.finding import OUTAGE_MS, Finding, command, found_at
+from conclave.cluster.diagnosis.finding import OUTAGE_MS, Finding, found_at, rendered
 from conclave.cluster.diagnosis.signals import Signals
 from conclave.cluster.diagnosis.undecided import EXPLANATIONS
 from conclave.cluster.model.diagnosis import CauseKind
 from conclave.cluster.model.document import HealthReason
+from conclave.cluster.model.hints import Hint, command
 
 SYMPTOMS: Final = frozenset(
     {"silent", "out-of-touch", "late", "behind", "stalled", "cut", "unseen", "unreachable"}
@@ -69,8 +70,7 @@ def _is_symptom(seen: Signals, reason: HealthReason) -> bool:
 def _is_explained(seen: Signals, reason: HealthReason, found: Sequence[Finding]) -> bool:
     if _is_symptom(seen, reason):
         return any(each.cause in (*EXPLANATIONS, "undecided") for each in found)
-    is_full = reason["code"] == "alarm" and "NOSPACE" in reason["text"]
-    causes = EXPLAINED_BY.get("NOSPACE" if is_full else reason["code"], ())
+    causes = EXPLAINED_BY.get(reason.get("alarm", reason["code"]), ())
     return bool(found_at(found, reason["member"], *causes))
 
 
@@ -89,15 +89,17 @@ def _finding(seen: Signals, reason: HealthReason) -> Finding:
         )
     is_symptom = _is_symptom(seen, reason)
     stated = reason["text"].removeprefix(f"{name} ")
-    step = f"{command(measured, 'status')} shows the state of each member"
     if is_symptom:
-        step = f"read the members' logs, or run {command(measured, 'diagnose --for 1m')}"
+        text = "The health reports this, and the measurements do not show why."
+        step = Hint("read the members' logs, or run ", command("diagnose", for_="1m"))
+    else:
+        text, step = "", Hint(command("status"), " shows the state of each member")
     return Finding(
         cause="undecided" if is_symptom else "health",
         node=name,
         summary=stated if stated == reason["text"] else f"it {stated}",
-        text="The health reports this, and the measurements do not show why." * is_symptom,
+        text=text,
         details={"code": reason["code"]},
-        next=reason.get("hint", step),
+        next=reason.get("hint", rendered(measured, step)),
         weight_ms=0.0 if is_symptom else STATED_MS,
     )

@@ -8,9 +8,10 @@ from typing import Any, Final
 
 from msgspec.structs import asdict
 
-from conclave.cluster.diagnosis.finding import OUTAGE_MS, Finding, command, percent
+from conclave.cluster.diagnosis.finding import OUTAGE_MS, Finding, percent, rendered
 from conclave.cluster.diagnosis.sample import Keyspace, Measurements, MemberSample
 from conclave.cluster.diagnosis.signals import Member, Signals
+from conclave.cluster.model.hints import command
 from conclave.wording import format_duration, format_size, listed
 
 NEARLY_FULL: Final = 0.8
@@ -93,7 +94,8 @@ def _contents(
     history = max(0.0, used - STORED_PER_BYTE * keyspace.bytes - STORED_PER_KEY * keyspace.keys)
     evidence.update(keys_count=keyspace.keys, keys_bytes=keyspace.bytes, history_bytes=history)
     holders = "1 key holds" if keyspace.keys == 1 else f"{keyspace.keys} keys hold"
-    keys = f"{holders} {'about ' * keyspace.is_estimate}{format_size(keyspace.bytes)}"
+    size = format_size(keyspace.bytes)
+    keys = f"{holders} about {size}" if keyspace.is_estimate else f"{holders} {size}"
     origins = {name: asdict(each) for name, each in keyspace.origins.items()}
     details: dict[str, Any] = {"prefixes": keyspace.prefixes}
     found = {"history": keyspace.history, "history_keys": keyspace.history_keys, "origins": origins}
@@ -113,7 +115,7 @@ def _contents(
         text += f" The reads found history of {writers}." if writers else ""
         return text, {"kind": "history", **details}
     largest = _largest(keyspace, keyspace.prefixes)
-    text = f"{keys}{': ' * bool(largest)}{largest}."
+    text = f"{keys}: {largest}." if largest else f"{keys}."
     if sum(keyspace.history.values()) > used * NOTABLE_HISTORY:
         text += f" The reads also found history of {writers}."
     return text, {"kind": "keys", **details}
@@ -149,6 +151,6 @@ def _finding(
         text=text,
         evidence=evidence,
         details=details,
-        next=f"{command(measured, 'health')} shows whether space is still short",
+        next=f"{rendered(measured, command('health'))} shows whether space is still short",
         weight_ms=OUTAGE_MS if has_alarm else WARNING_MS,
     )

@@ -6,10 +6,11 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from conclave.cluster.diagnosis.cpu import ALL_STALL_MS, stalls
-from conclave.cluster.diagnosis.finding import Finding, command, found_at
+from conclave.cluster.diagnosis.finding import Finding, found_at, rendered
 from conclave.cluster.diagnosis.network import STALLS
 from conclave.cluster.diagnosis.signals import Member, Signals, lacks_contact
 from conclave.cluster.model.diagnosis import CauseKind
+from conclave.cluster.model.hints import Hint, command
 from conclave.wording import format_measured, listed
 
 SLOW_READS_MS: Final = 50.0
@@ -94,14 +95,16 @@ def _unreachable(seen: Signals) -> Finding:
             None,
             "the cluster has probably lost its quorum",
             "A member responds, but the login does not end. Without it, the members are not known.",
-            "check which members run. conclave connect remembers them for the next time",
+            "check which members run. `conclave connect` remembers them for the next time",
             ["down", "network"],
         )
-    errors = "; ".join(seen.measured.endpoint_errors)
+    text = "The members are down, or the observer cannot reach them"
+    if errors := "; ".join(seen.measured.endpoint_errors):
+        text += f" ({errors})"
     return _finding(
         None,
         "no member responds",
-        f"The members are down, or the observer cannot reach them{f' ({errors})' * bool(errors)}.",
+        f"{text}.",
         "check on the machine of a member whether it runs, and at which address it listens",
         ["down", "network"],
     )
@@ -112,7 +115,10 @@ def _paused(seen: Signals, member: Member) -> Finding:
         member.name,
         f"it did not respond for {format_measured(member.silence_ms)}",
         "Its process was paused, its disk stalled, or the link from the observer failed.",
-        f"read the log of {member.name}, or run {command(seen.measured, 'diagnose')} meanwhile",
+        rendered(
+            seen.measured,
+            Hint(f"read the log of {member.name}, or run ", command("diagnose"), " meanwhile"),
+        ),
         ["cpu", "disk"],
         silence_ms=member.silence_ms,
     )
@@ -139,7 +145,7 @@ def _slow_reads(seen: Signals, members: Sequence[Member]) -> Finding:
         f"{format_measured(max(worst.reads_ms))}.",
         f"add an endpoint for {listed(hidden)}"
         if hidden
-        else f"observe for longer: {command(seen.measured, 'diagnose --for 1m')}",
+        else rendered(seen.measured, Hint("observe for longer: ", command("diagnose", for_="1m"))),
         ["disk", "cpu", "network", "load"],
         read_ms=worst.wait_ms(worst.reads_ms),
     )

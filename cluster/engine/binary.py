@@ -13,6 +13,7 @@ import subprocess
 from typing import Final, NamedTuple
 
 from conclave.cluster.model.errors import StartFailed
+from conclave.cluster.model.hints import Hint, command
 
 VARIABLE: Final = "CONCLAVE_ETCD"
 """The default of `--etcd`, also for drills, searches and fixtures."""
@@ -22,9 +23,11 @@ VERSION: Final = re.compile(r"^etcd Version: ((\d+)\.(\d+)\.(\d+)\S*)", re.MULTI
 FIRST_SUPPORTED: Final = (3, 5, 0)
 FIRST_SAFE: Final = (3, 5, 6)
 """Before it, a kill can lose writes (up to 3.5.2), or apply them twice during a defragmentation."""
-HINT: Final = (
+HINT: Final = Hint(
     "put etcd 3.5.6 or later first on PATH (https://etcd.io/docs/latest/install/), or name its "
-    f"binary: conclave up --etcd PATH, `etcd` under `settings` in a drill file, or {VARIABLE}"
+    "binary: ",
+    command("up", etcd="PATH"),
+    f", `etcd` under `settings` in a drill file, or {VARIABLE}",
 )
 
 
@@ -60,7 +63,9 @@ def find_etcd(wanted: str) -> Etcd:
     if release.numbers < FIRST_SAFE and not named:
         raise StartFailed(
             f"{path} is etcd {release.text}, which can lose or repeat writes when it is killed",
-            hint=f"{HINT}; a release that you name runs even so; existing data needs 3.5 or 3.6",
+            hint=Hint(
+                HINT, "; a release that you name runs even so; existing data needs 3.5 or 3.6"
+            ),
         )
     return Etcd(path, release)
 

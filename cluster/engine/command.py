@@ -6,6 +6,7 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 
 from conclave.cluster.model.errors import BadRequest
+from conclave.cluster.model.hints import Hint, command
 from conclave.cluster.settings.config import ClusterConfig
 from conclave.cluster.settings.engine_defaults import chosen_limits
 from conclave.node.flags.values import ELECTION_MS_MAX
@@ -33,7 +34,7 @@ class MemberAddress:
     because etcd accepts no other name."""
 
 
-def command(
+def command_line(
     binary: str,
     config: ClusterConfig,
     place: MemberAddress,
@@ -91,7 +92,7 @@ def chosen_flags(config: ClusterConfig, known: Collection[str]) -> dict[str, str
         if not flag:
             raise BadRequest(
                 f"this etcd does not support --{flag_of(name)}",
-                hint="remove the setting, or use another etcd: conclave up --etcd PATH",
+                hint=Hint("remove the setting, or use another etcd: ", command("up", etcd="PATH")),
             )
         chosen[flag] = _text(name, getattr(config, name))
     return chosen

@@ -23,7 +23,12 @@ import msgspec
 
 from conclave.cluster.engine.binary import find_etcd, flags_of
 from conclave.cluster.engine.child_main import MemberOrder, RelayOrder
-from conclave.cluster.engine.command import MemberAddress, check_timeouts, chosen_flags, command
+from conclave.cluster.engine.command import (
+    MemberAddress,
+    check_timeouts,
+    chosen_flags,
+    command_line,
+)
 from conclave.cluster.engine.comparer import Comparer
 from conclave.cluster.engine.etcd_crash import CRASH_LINES, store_fault
 from conclave.cluster.engine.etcd_log import join_refusal, store_in
@@ -38,6 +43,7 @@ from conclave.cluster.members.rules.member import Member
 from conclave.cluster.members.rules.releases import check_change
 from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.model.errors import BadRequest, Conflict, StartFailed
+from conclave.cluster.model.hints import command, either, then
 from conclave.cluster.model.names import node_number
 from conclave.cluster.model.state import State
 from conclave.cluster.observe.login import Login
@@ -63,9 +69,9 @@ from conclave.transport.tls import ClientFiles, ServerFiles
 
 HINT: Final = (
     "use the conclave engine; the etcd engine supports kill, pause, partition, link and "
-    "conclave slow --cpu"
+    "`conclave slow --cpu`"
 )
-CLIENT_LINKS_HINT: Final = "conclave down, then conclave up --engine etcd --client-links"
+CLIENT_LINKS_HINT: Final = then(command("down"), command("up", engine="etcd", client_links=True))
 ANY_PORT: Final = 0
 """The kernel chooses one."""
 RELAY: Final = "relay"
@@ -191,7 +197,7 @@ class EtcdEngine(Engine):
         )
         etcd, flags = self._programs[config.etcd_path]
         self._releases[name] = etcd.release.text
-        arguments = command(
+        arguments = command_line(
             etcd.path,
             config,
             place,
@@ -218,7 +224,9 @@ class EtcdEngine(Engine):
                 if not source:
                     raise BadRequest(
                         "with --engine etcd, --answer works only on the links of a traced service",
-                        hint="conclave service add NAME --trace, then conclave link NAME-all",
+                        hint=then(
+                            command("service.add", "NAME", trace=True), command("link", "NAME-all")
+                        ),
                     )
             case LinkFault(impairment=wrong) if self._is_relayed(fault):
                 if tcp_part(wrong) != wrong:
@@ -250,7 +258,8 @@ class EtcdEngine(Engine):
         program, defect = self._programs[config.etcd_path][0].path, None
         if not os.access(program, os.X_OK):
             text = f"{node.name} could not start: its program {program} is missing"
-            defect = Conflict(text, hint="put it back, or conclave up --rolling --etcd PATH")
+            hint = either("put it back", command("up", rolling=True, etcd="PATH"))
+            defect = Conflict(text, hint=hint)
         store = store_in(self._paths.database(node.name), identity.cluster_id, node.member_id)
         return Inspection(store=store, defect=defect)
 

@@ -43,7 +43,11 @@ class Written:
         """Its values since the revision `oldest`, except the present one."""
         first = 1 if self.create_revision >= oldest else self.compacted_version or self.version
         by_version = (self.version - first + 1) * self.size
-        return max(by_version, self.watched_bytes) - self.size * self.is_present
+        return max(by_version, self.watched_bytes) - self.present_bytes
+
+    @property
+    def present_bytes(self) -> int:
+        return self.size if self.is_present else 0
 
 
 class Writes:
@@ -90,5 +94,5 @@ class Writes:
         """The key below a prefix with the most history, or without `oldest` the largest one."""
         found = (each for key, each in self._keys.items() if key.startswith(prefix))
         if oldest is None:
-            return max(found, key=lambda each: each.size * each.is_present, default=None)
+            return max(found, key=lambda each: each.present_bytes, default=None)
         return max(found, key=lambda each: each.history_bytes(oldest), default=None)

@@ -116,7 +116,8 @@ def _origin(prefix: bytes, example: kv_pb2.KeyValue) -> Origin | None:
     ):
         return None
     is_in_one = prefix.startswith(layout.key(place.directory, place.namespace, ""))
-    texts = kind_at(place, stored), place.namespace * is_in_one, last_writer(example.value)
+    only_namespace = place.namespace if is_in_one else ""
+    texts = kind_at(place, stored), only_namespace, last_writer(example.value)
     kind, namespace, manager = (printable(as_bytes(each)[:PREFIX_BYTES_MAX]) for each in texts)
     return Origin(kind=kind, namespace=namespace, manager=manager)
 

@@ -79,7 +79,7 @@ async def diagnose_live(
         "not_seen": not_seen,
         "warnings": [
             each["text"] + (f"; try: {each['hint']}" if "hint" in each else "")
-            for each in looks[-1].get("warnings", ())
+            for each in looks[-1]["warnings"]
         ],
         "incidents": None,
         "members": members.documents(),

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from shlex import quote
 from typing import Final, NotRequired, TypedDict
 
 from conclave.cluster.model.errors import Conflict, PartlyDone
+from conclave.cluster.model.hints import Hint, command, then
 from conclave.cluster.model.recovery import Replaced
 from conclave.wording import counted
 
@@ -184,24 +184,29 @@ class Verification(TypedDict):
     ms: float
 
 
-def damage_hint(result: Verification) -> str:
+def damage_hint(result: Verification) -> Hint:
     """For the first problem. The files before a damaged one still restore, so they stay until a
     snapshot replaces them."""
-    return result["problems"][0].get("hint") or (
-        "put back a good copy; or, only if conclave snapshot ls shows a later snapshot, move the "
-        "damaged snapshot or the folder of those changes away; then conclave snapshot verify "
-        + quote(result["directory"])
+    if own := result["problems"][0].get("hint"):
+        return Hint(own)
+    return Hint(
+        "put back a good copy; or, only if ",
+        command("snapshot.ls"),
+        " shows a later snapshot, move the damaged snapshot or the folder of those changes away; "
+        "then ",
+        command("snapshot.verify", result["directory"]),
     )
 
 
 def check_verified(result: Verification) -> None:
     """Raise `PartlyDone` if the backups are damaged or incomplete. Its data is the result."""
     if problems := result["problems"]:
-        more = f" (and {counted(len(problems) - 1, 'more problem')})" * (len(problems) > 1)
-        hint = damage_hint(result)
-        raise PartlyDone(problems[0]["text"] + more, hint=hint, data={**result})
+        text = problems[0]["text"]
+        if len(problems) > 1:
+            text += f" (and {counted(len(problems) - 1, 'more problem')})"
+        raise PartlyDone(text, hint=damage_hint(result), data={**result})
     if result["unsaved"]:
-        raise PartlyDone(result["unsaved"], hint="conclave health", data={**result})
+        raise PartlyDone(result["unsaved"], hint=command("health"), data={**result})
 
 
 class SnapshotList(TypedDict):
@@ -218,10 +223,10 @@ class SnapshotList(TypedDict):
 
 def unsaved_refusal(cluster: str, cause: str, *, is_running: bool) -> Conflict:
     """The error of a wipe that would delete the only copy of writes."""
-    start = "" if is_running else f"conclave up -c {cluster}, then "
+    save = then(None if is_running else command("up"), command("snapshot.save", f"{cluster}.db"))
+    wipe = command("down", wipe=True, allow_data_loss=True)
     return Conflict(
         f"cluster {cluster!r} was not deleted, because it may have writes that its backups lack",
-        hint=f"to save them: {start}conclave snapshot save {cluster}.db -c {cluster}; after that, "
-        f"or to give them up: conclave down --wipe --allow-data-loss -c {cluster}",
+        hint=Hint("to save them: ", save, "; after that, or to give them up: ", wipe).on(cluster),
         data={"cause": cause},
     )

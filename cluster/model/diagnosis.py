@@ -27,7 +27,7 @@ class Cause(TypedDict):
     `origins`, `processes`, `exit`, `code`, `candidates` and `successor`, a follower that would
     lead better."""
     next: str
-    """The next step. For `undecided`, it says what would decide."""
+    """The next step. For `undecided`, it says what would decide. Its commands name the cluster."""
 
 
 class Incident(TypedDict):
@@ -37,7 +37,8 @@ class Incident(TypedDict):
     ended: str | None
     """null = it continues, or the supervisor has stopped during it."""
     state: Literal["slow", "degraded", "unavailable", "healthy"]
-    """The worst health. `slow`: it stayed healthy, but there was a cause."""
+    """The worst health. `slow`: it stayed healthy, but there was a cause. `degraded`: it served,
+    with less redundancy or speed."""
     terms: list[int]
     """The terms of the leaders that were elected in it."""
     summary: str

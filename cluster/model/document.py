@@ -2,7 +2,7 @@
 
 Typed dictionaries only, so that supervisor and clients are checked against the same shape.
 Durations are milliseconds and end in `_ms`. An unknown figure is null, never zero. Within one
-schema version, fields are only added.
+schema version, fields are only added. Each command in a `hint` or a `next` names its cluster.
 
 The *clock of events* counts the milliseconds since the supervisor's start, like an event's `t_ms`.
 A *service* is a program of the user that runs beside the nodes.
@@ -86,6 +86,8 @@ class HealthReason(TypedDict):
     """A human-readable sentence that names the member."""
     link: NotRequired[str]
     """The leader and the member, such as `n1-n2`, if the reason is about `heartbeat_max_ms`."""
+    alarm: NotRequired[str]
+    """NOSPACE or CORRUPT, if the code is `alarm`."""
     hint: NotRequired[str]
     """How to repair it."""
 
@@ -136,7 +138,7 @@ class HealthDocument(TypedDict):
     """Failure tolerance: how many members can fail, in any combination, without losing quorum."""
     refusal: NotRequired[str]
     """A sentence that says which writes an alarm refuses. Absent without an alarm."""
-    not_seen: NotRequired[list[str]]
+    not_seen: list[str]
     """Links and members that the result relies on but that are not monitored, as human-readable
     text."""
     reasons: list[HealthReason]
@@ -145,7 +147,7 @@ class HealthDocument(TypedDict):
     """The limit on heartbeat latency that was checked, if the request had one."""
     causes: NotRequired[list[Cause]]
     """Why it is not healthy, the most likely first. Absent unless a cause is known."""
-    warnings: NotRequired[list[HealthWarning]]
+    warnings: list[HealthWarning]
     """They change `state` only if the request is `strict`."""
 
 
@@ -274,7 +276,7 @@ LinkDocument = TypedDict(
         "period_ms": float,
         "age_ms": float | None,
         "count": int,
-        "unanswered_ratio": NotRequired[float | None],
+        "unanswered_ratio": float | None,
     },
 )
 
@@ -564,9 +566,9 @@ class StatusDocument(TypedDict):
     """Program of the nodes: conclave or etcd."""
     state: str
     """READY, DEGRADED, STARTING or DOWN. READY: the leader has committed a write in its term, and
-    the health is not unavailable. The value DEGRADED means that it was READY and is no longer
-    serving. Human-readable output shows it as NOT SERVING, because a cluster whose health is
-    `degraded` still serves."""
+    the health is not unavailable. DEGRADED means unavailable: the cluster was READY, and does not
+    serve now. It is not the health `degraded`, with which a cluster serves and is READY.
+    Human-readable output shows it as NOT SERVING."""
     health: HealthDocument
     leader: str | None
     term: int
@@ -590,7 +592,7 @@ class StatusDocument(TypedDict):
     external_members: list[ExternalMember]
     """Members that the supervisor did not start. They count toward quorum."""
     services: list[ServiceDocument]
-    groups: NotRequired[list[ServiceDocument]]
+    groups: list[ServiceDocument]
     """Services with replicas. Their probes are here, and their replicas in `services`."""
     links: list[LinkDocument]
     faults: list[FaultDocument]
@@ -605,9 +607,9 @@ class StatusDocument(TypedDict):
     """The path of the program, with the engine `etcd`."""
     etcd_version: NotRequired[str]
     """Its release, or those of a target's members."""
-    operation: NotRequired[Operation | None]
+    operation: Operation | None
     """The operation that is unfinished. `health` has the details."""
-    causes: NotRequired[list[Cause]]
+    causes: list[Cause]
     """The causes that the supervisor's records of the last seconds show, the most likely first."""
     last_outage: NotRequired[LastOutage | None]
     """null = this run has had none. Absent for a connected cluster, which is polled too rarely."""
@@ -643,7 +645,7 @@ class Reign(TypedDict):
     """Time without a leader before this leadership."""
     reason: str
     """Why the previous leadership ended ("n1 killed", "transfer", "start")."""
-    cause: NotRequired[Cause | None]
+    cause: Cause | None
     """Why the previous leader lost its leadership; null = it was intended, or is unknown."""
 
 
@@ -674,6 +676,7 @@ class Sample(TypedDict):
     t_ms: float
     """On the event clock (`t_ms`)."""
     state: str
+    """As in the status, so DEGRADED means unavailable."""
     leader: str | None
     term: int
     commit: int
@@ -752,4 +755,4 @@ def faults_document(faults: list[FaultDocument], now_ms: float) -> FaultsDocumen
 
 def service_rows(status: StatusDocument) -> dict[str, ServiceDocument]:
     """Groups and services by name."""
-    return {row["name"]: row for row in (*status.get("groups", ()), *status["services"])}
+    return {row["name"]: row for row in (*status["groups"], *status["services"])}

@@ -42,7 +42,9 @@ NOT_ON_TARGETS: Final[Mapping[str, str]] = {
     "link": "a target's member can only be isolated from all other members; use 'partition'",
 }
 """The reasons for the other commands that a target refuses."""
-DRILL_HINT: Final = "faults and test loads need a drill: conclave drill run DRILL --target FILE"
+DRILL_HINT: Final = Hint(
+    "faults and test loads need a drill: ", command("drill.run", "DRILL", target="FILE")
+)
 
 
 def not_permitted(
@@ -57,10 +59,10 @@ def not_permitted(
         reason, hint = PROCEDURES[method]
         return BadRequest(f"{method}: {reason}", hint=hint)
     if capabilities.needs_consent:
-        return BadRequest(f"{method}: {NOT_ON_TARGETS[method]}", hint="conclave status")
+        return BadRequest(f"{method}: {NOT_ON_TARGETS[method]}", hint=command("status"))
     if capabilities.runs_members:
         return BadRequest(
-            f"{method}: cluster {cluster!r} is not a connected one", hint="conclave ls"
+            f"{method}: cluster {cluster!r} is not a connected one", hint=command("ls")
         )
     explain = only_observed if is_maintenance else refusal
     return explain(method.replace(".", " "), cluster)
@@ -70,7 +72,7 @@ def only_observed(what: str, cluster: str) -> BadRequest:
     """The error for a change of a connected cluster that does not allow maintenance."""
     return BadRequest(
         f"{what} is not allowed: cluster {cluster!r} is connected only for observation",
-        hint=f"conclave connect {cluster} --allow-maintenance",
+        hint=command("connect", cluster, allow_maintenance=True),
     )
 
 
@@ -116,10 +118,10 @@ def check_may_drill(status: StatusDocument) -> None:
     check_may_disturb(status, "a drill without --target")
 
 
-def check_quorum(status: StatusDocument, command: str) -> None:
+def check_quorum(status: StatusDocument, what: str) -> None:
     """Raise `Degraded` if a connected cluster has no quorum. Its members would only time out."""
     if capabilities_of(status).follows_members and status["state"] != "READY":
-        raise Degraded(f"{command} requires a quorum", hint="conclave health")
+        raise Degraded(f"{what} requires a quorum", hint=command("health").on(status["cluster"]))
 
 
 def known_endpoints(status: StatusDocument) -> list[str]:
@@ -131,7 +133,7 @@ def known_endpoints(status: StatusDocument) -> list[str]:
     if capabilities_of(status).follows_members and not status["endpoints"]:
         raise Degraded(
             f"no member responds, so cluster {status['cluster']!r} has no known endpoint",
-            hint=f"conclave health -c {status['cluster']}",
+            hint=command("health").on(status["cluster"]),
         )
     return without_objected(status, status["endpoints"])
 
@@ -147,15 +149,20 @@ def refusal(what: str, cluster: str) -> BadRequest:
     return BadRequest(text, hint=DRILL_HINT)
 
 
-def data_loss_hint(cluster: str, *, can_restore: bool) -> str:
+def data_loss_hint(cluster: str, *, can_restore: bool) -> Hint:
     """The two ways out if the history of a connected cluster has changed."""
-    accept = f"conclave connect {cluster} --accept-data-loss"
+    accept = command("connect", cluster, accept_data_loss=True)
     if can_restore:
-        restore = f"conclave snapshot restore BACKUP -c {cluster}"
-        return f"restore a backup: {restore}; or accept the present data: {accept}"
-    return f"restore a backup with etcdutl, or keep the present data; then accept it: {accept}"
+        restore = command("snapshot.restore", "BACKUP").on(cluster)
+        return Hint("restore a backup: ", restore, "; or accept the present data: ", accept)
+    return Hint("restore a backup with etcdutl, or keep the present data; then accept it: ", accept)
 
 
-def replaced_hint(cluster: str) -> str:
+def replaced_hint(cluster: str) -> Hint:
     """The hint if another cluster responds at the endpoints of a connected one."""
-    return f"if the cluster was restored or replaced: conclave connect {cluster}"
+    return Hint("if the cluster was restored or replaced: ", command("connect", cluster))
+
+
+def new_password_hint(cluster: str) -> Hint:
+    """The hint if a connected cluster rejects the stored password."""
+    return then("supply the new password", command("connect", cluster))

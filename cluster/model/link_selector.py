@@ -27,6 +27,7 @@ from random import Random
 
 from conclave.cluster.model.document import CLIENT
 from conclave.cluster.model.errors import BadRequest, NoSuchNode
+from conclave.cluster.model.hints import Hint, command
 from conclave.cluster.model.names import NODE_NAME
 from conclave.cluster.model.quorum import quorum_of
 from conclave.cluster.model.selector import SELECTORS_MAX, WORDS, Nodes, resolve, resolve_all
@@ -136,7 +137,7 @@ def _end(text: str, nodes: Nodes, random: Random, clients: Collection[str]) -> l
     if not names:
         raise NoSuchNode(
             f"no node matches {text!r}",
-            hint="conclave status",
+            hint=command("status"),
             data={"selector": text, "nodes": []},
         )
     return names
@@ -159,13 +160,15 @@ def part(
     sides = [side_of(group, nodes, random, clients) for group in groups]
     for group, side in zip(groups, sides, strict=True):
         if not side:
-            raise NoSuchNode(f"no node matches {' '.join(group)!r}", hint="conclave status")
+            raise NoSuchNode(f"no node matches {' '.join(group)!r}", hint=command("status"))
     for one, other in combinations(sides, 2):
         if twice := set(one) & set(other):
             raise BadRequest(
                 f"{min(twice)} is in two groups",
-                hint="name each node once; to isolate a node from all others: "
-                "conclave partition n1",
+                hint=Hint(
+                    "name each node once; to isolate a node from all others: ",
+                    command("partition", "n1"),
+                ),
             )
     named = {name for side in sides for name in side}
     if CLIENT in named and (others := sorted(named & {*clients} - {CLIENT})):
@@ -177,7 +180,10 @@ def part(
     if len(sides) < 2:
         raise BadRequest(
             "all nodes are in one group, so there are no links to cut",
-            hint="name fewer nodes, or separate groups with a slash: conclave partition n1 n2/n3",
+            hint=Hint(
+                "name fewer nodes, or separate groups with a slash: ",
+                command("partition", "n1", "n2/n3"),
+            ),
         )
     return sides
 
@@ -251,7 +257,12 @@ def _shuffled(shape: str, nodes: Nodes, random: Random) -> list[str]:
         raise BadRequest(
             f"a {shape} partition requires at least {SHAPED_MIN} voters, but the cluster has "
             f"{len(voters)}",
-            hint="add nodes with conclave add, or isolate a node: conclave partition n1",
+            hint=Hint(
+                "add nodes with ",
+                command("add"),
+                ", or isolate a node: ",
+                command("partition", "n1"),
+            ),
         )
     return random.sample(voters, len(voters))
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final, Literal, TypeAlias, TypedDict
 
 from conclave.cluster.model.errors import Conflict, Degraded
+from conclave.cluster.model.hints import then
 
 RECOVER_SCHEMA: Final = "conclave/recover.v1"
 BUMP: Final = 1_000_000_000
@@ -50,7 +51,7 @@ class RecoveryPlan(TypedDict):
     warnings: list[str]
     """The data that may be lost, and other consequences."""
     instead: list[str]
-    """The commands to run in this order if there is no survivor."""
+    """The commands to run in this order if there is no survivor. Each names the cluster."""
 
 
 class Replaced(TypedDict):
@@ -96,7 +97,7 @@ def check_plan(made: RecoveryPlan) -> None:
         Degraded: no node has data.
         Conflict: other commands bring the quorum back, or the survivors differ.
     """
-    hint, data = ", then ".join(made["instead"]), {"plan": made}
+    hint, data = then(*made["instead"]), {"plan": made}
     if made["needed"] and made["survivor"] is None and made["why"]:
         raise Conflict(f"cannot choose a survivor: {made['why']}", hint=hint, data=data)
     if made["needed"] and made["survivor"] is None:

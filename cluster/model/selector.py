@@ -22,6 +22,7 @@ from dataclasses import dataclass
 from random import Random
 
 from conclave.cluster.model.errors import BadRequest, NoSuchNode
+from conclave.cluster.model.hints import command
 from conclave.cluster.model.names import NAME, NODE_NAME, node_number
 from conclave.cluster.model.quorum import quorum_of
 from conclave.cluster.model.state import DOWN, State
@@ -79,7 +80,7 @@ def resolve_all(selectors: Sequence[str], nodes: Nodes, random: Random) -> list[
         NoSuchNode, BadRequest: as `resolve`; also if there are no selectors.
     """
     if not selectors:
-        raise BadRequest("specify at least one node", hint="for example: leader, n2, all")
+        raise BadRequest("specify at least one node", hint="for example: leader, n2")
     if len(selectors) > SELECTORS_MAX:
         raise BadRequest(
             f"too many selectors: {len(selectors)}, the limit is {SELECTORS_MAX}",
@@ -135,7 +136,7 @@ def _no_match(text: str, nodes: Nodes) -> NoSuchNode:
         near = meant(text, WORDS)
         message = f"node or service {text!r} not found"
         message += f"; did you mean {near}?" if near else ""
-    return NoSuchNode(message, hint="conclave status", data={"selector": text, "nodes": names})
+    return NoSuchNode(message, hint=command("status"), data={"selector": text, "nodes": names})
 
 
 def _alive(nodes: Nodes) -> list[Candidate]:

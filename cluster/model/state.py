@@ -10,6 +10,9 @@
     FAILED     it has exited, and a restart would not help
     UNKNOWN    it is a member of a connected cluster, and neither seen to run nor to have exited
 
+The state of a whole cluster is another value, `StatusDocument.state`. There, DEGRADED means that
+the cluster is unavailable.
+
 A transition that is not in `TRANSITIONS` is an error of the caller.
 """
 

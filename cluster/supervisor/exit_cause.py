@@ -10,26 +10,29 @@ import signal
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 
-from conclave.cluster.host.installation import HINT
+from conclave.cluster.model.hints import Command, Hint, command, then
 from conclave.cluster.process.restart_policy import ExitClass, classify
 
-START: Final = "conclave start {node}"
-REPLACE: Final = "conclave replace {node}"
-UP: Final = "conclave up"
-LOGS: Final = "conclave logs {node}"
-AFTER_CRASH: Final = f"{START}; for the reason: {LOGS}"
-RESTART_CLUSTER: Final = "conclave down, then conclave up"
-"""Needed after a limit or a seccomp filter was changed: nodes inherit both from the supervisor."""
+NODE: Final = "NODE"
+"""Stands for the node in the commands of this module. `cause_of` puts its name there."""
+START: Final = command("start", NODE)
+REPLACE: Final = command("replace", NODE)
+UP: Final = command("up")
+LOGS: Final = command("logs", NODE)
+AFTER_CRASH: Final = Hint(START, "; for the reason: ", LOGS)
+RESTART_CLUSTER: Final = then(command("down"), UP)
+"""Needed after a limit, a seccomp filter or the installed code has changed: nodes inherit these
+from the supervisor."""
 
 
 class ExitCause(NamedTuple):
-    """One kind of exit. `{node}` in a hint is the name of the node."""
+    """One kind of exit."""
 
     cause: str
     """A sentence without a full stop; "" = the node's own message is the cause."""
-    hint: str
+    hint: Hint
     """The next command while the other nodes run."""
-    relaunch: str = LOGS
+    relaunch: Hint = LOGS
     """The next command if `conclave up` has failed because of it."""
     recurs: bool = False
     """The next start would end in the same way."""
@@ -37,34 +40,34 @@ class ExitCause(NamedTuple):
 
 OUT_OF_MEMORY: Final = ExitCause(
     "the kernel's OOM killer killed it (out of memory)",
-    f"free memory, then {START}",
-    f"free memory, then {UP}",
+    then("free memory", START),
+    then("free memory", UP),
 )
-FAILPOINT: Final = ExitCause("a failpoint killed it", f"conclave heal {{node}}, then {START}")
+FAILPOINT: Final = ExitCause("a failpoint killed it", then(command("heal", NODE), START))
 CRASHED: Final = ExitCause("a native extension crashed; see the log for the location", AFTER_CRASH)
 BY_SIGNAL: Final[Mapping[int, ExitCause]] = {
     signal.SIGKILL: ExitCause("another program or user killed it", START, UP),
     signal.SIGBUS: ExitCause(
         "a memory-mapped file was truncated or replaced, or its disk is full or failing",
-        f"conclave doctor, then {START}",
-        f"conclave doctor, then {UP}",
+        then(command("doctor"), START),
+        then(command("doctor"), UP),
     ),
     signal.SIGXFSZ: ExitCause(
         "a file reached the file size limit of this shell or service",
-        f"raise the limit (ulimit -f unlimited), then {RESTART_CLUSTER}",
-        f"raise the limit (ulimit -f unlimited), then {UP}",
+        then("raise the limit (ulimit -f unlimited)", RESTART_CLUSTER),
+        then("raise the limit (ulimit -f unlimited)", UP),
         recurs=True,
     ),
     signal.SIGXCPU: ExitCause(
         "it exceeded the CPU time limit of this shell or service",
-        f"raise the limit (ulimit -t unlimited), then {RESTART_CLUSTER}",
-        f"raise the limit (ulimit -t unlimited), then {UP}",
+        then("raise the limit (ulimit -t unlimited)", RESTART_CLUSTER),
+        then("raise the limit (ulimit -t unlimited)", UP),
         recurs=True,
     ),
     signal.SIGSYS: ExitCause(
         "a seccomp filter of the container or service blocked one of its system calls",
-        f"find the blocked call in dmesg and allow it, then {RESTART_CLUSTER}",
-        f"find the blocked call in dmesg and allow it, then {UP}",
+        then("find the blocked call in dmesg and allow it", RESTART_CLUSTER),
+        then("find the blocked call in dmesg and allow it", UP),
         recurs=True,
     ),
     signal.SIGILL: ExitCause(
@@ -86,20 +89,16 @@ BY_CLASS: Final[Mapping[ExitClass, ExitCause]] = {
     ExitClass.CONFIG: ExitCause("", LOGS, recurs=True),
     ExitClass.STORAGE: ExitCause(
         "",
-        f"free space or repair the disk, then {START}",
-        f"free space or repair the disk, then {UP}",
+        then("free space or repair the disk", START),
+        then("free space or repair the disk", UP),
     ),
     ExitClass.QUARANTINE: ExitCause("", REPLACE),
-    ExitClass.INVARIANT: ExitCause("", f"{START}, and if it fails again, {REPLACE}"),
+    ExitClass.INVARIANT: ExitCause("", Hint(START, ", and if it fails again, ", REPLACE)),
     ExitClass.HELD: ExitCause("", START),
     ExitClass.CRASH: ExitCause("", AFTER_CRASH),
     ExitClass.UNKNOWN: ExitCause("", START),
 }
-NOTHING: Final = ExitCause("", "", "")
-
-
-LIMITED: Final = "raise the limit (ulimit {option} unlimited), then "
-"""For an error that a limit of the shell or service causes. The disk may be in order."""
+NOTHING: Final = ExitCause("", Hint(), Hint())
 
 
 def cause_of(
@@ -120,18 +119,23 @@ def cause_of(
         limit: the `ulimit` option of the limit that the node's last error points to; "" = none.
         installation: how conclave's installed files have changed since the start; "" = unchanged.
     """
-    if limit:
-        advice = LIMITED.format(option=limit)
-        found = ExitCause("", advice + RESTART_CLUSTER, advice + UP, recurs=True)
+    if limit:  # the error may blame the disk, although that is in order
+        remedy = f"raise the limit (ulimit {limit} unlimited)"
+        found = ExitCause("", then(remedy, RESTART_CLUSTER), then(remedy, UP), recurs=True)
     elif status == -signal.SIGKILL and memory_ran_out:
         found = OUT_OF_MEMORY
     elif status == -signal.SIGKILL and failpoint:
         found = FAILPOINT
     elif installation and status > 0 and classify(status) is ExitClass.CRASH:
-        found = ExitCause(installation, HINT, UP, recurs=True)
+        found = ExitCause(installation, RESTART_CLUSTER, UP, recurs=True)
     elif status < 0:
         found = BY_SIGNAL.get(-status, OTHER_SIGNAL)
     else:
         found = BY_CLASS.get(classify(status), NOTHING)
-    cause, hint, relaunch = (text.format(node=node) for text in found[:3])
-    return ExitCause(cause, hint, relaunch, found.recurs)
+
+    def named(each: Command) -> Command:
+        return each._replace(arguments=(node,)) if each.arguments == (NODE,) else each
+
+    return found._replace(
+        hint=found.hint.replacing(named), relaunch=found.relaunch.replacing(named)
+    )

@@ -27,7 +27,7 @@ from conclave.cluster.model.document import (
     MemberHealth,
     ReasonCode,
 )
-from conclave.cluster.model.hints import for_cluster, free_connections_hint
+from conclave.cluster.model.hints import command, free_connections_hint
 from conclave.cluster.model.quorum import quorum_of
 from conclave.cluster.model.state import State
 from conclave.cluster.supervisor.tolerance import Pair, failures_tolerated
@@ -166,7 +166,7 @@ class ClusterFacts:
 
 
 def judge(cluster: ClusterFacts, limits: Limits) -> HealthDocument:
-    """The health of the cluster and its members, with the reasons."""
+    """The health of the cluster and its members, with the reasons. The caller adds the warnings."""
     own = {member.name: _own_reason(member, limits) for member in cluster.members}
     differing = {each["member"]: each for each in cluster.differences}
     for name, reason in own.items():
@@ -228,6 +228,7 @@ def judge(cluster: ClusterFacts, limits: Limits) -> HealthDocument:
         ],
         "reasons": general + reasons,
         "members": members,
+        "warnings": [],
     }
     if refusal := _refusal(cluster):
         health["refusal"] = refusal
@@ -257,11 +258,11 @@ def _backup_reasons(cluster: ClusterFacts) -> Iterator[HealthReason]:
             last = f"the changes of the last {format_measured(lag_ms)} are not saved"
             last += "" if error else f" in {backups['directory']}"
         text = f"a backup is overdue: {last}" + (f"; {error}" if error else "")
-        hint = backups["hint"] or for_cluster(cluster.name, "conclave status")
+        hint = backups["hint"] or str(command("status").on(cluster.name))
         yield {**_cluster_reason("backup-overdue", text), "hint": hint}
     if (verified := backups["verified"]) and (problems := verified["problems"]):
         text = f"the verification of the backups has failed: {problems[0]['text']}"
-        hint = for_cluster(cluster.name, damage_hint(verified))
+        hint = str(damage_hint(verified).on(cluster.name))
         yield {**_cluster_reason("backup-damaged", text), "hint": hint}
 
 
@@ -270,7 +271,7 @@ def _connection_reasons(cluster: ClusterFacts) -> Iterator[HealthReason]:
     for member in cluster.members:
         if (port := member.full_port) is not None:
             text = f"refuses new clients at its limit of {port.connections} connections"
-            hint = for_cluster(cluster.name, free_connections_hint(member.name, port.number))
+            hint = str(free_connections_hint(member.name, port.number).on(cluster.name))
             yield {**_member_reason(member, "connection-limit", text), "hint": hint}
 
 
@@ -415,7 +416,7 @@ def _cluster_reasons(
             "unseen", f"alarms are unknown because etcd refused the request: {refusal}"
         )
     for alarm in alarms_of(cluster):
-        yield _cluster_reason("alarm", f"the {alarm} alarm is active")
+        yield {**_cluster_reason("alarm", f"the {alarm} alarm is active"), "alarm": alarm}
 
 
 def _member_reason(member: MemberFacts, code: ReasonCode, text: str) -> HealthReason:

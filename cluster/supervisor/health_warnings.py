@@ -27,6 +27,7 @@ from conclave.cluster.model.document import (
     WarningCode,
 )
 from conclave.cluster.model.expiry import Expiry
+from conclave.cluster.model.hints import Hint, command
 from conclave.cluster.repair.plan.situation import Space
 from conclave.wording import counted, format_size, listed
 
@@ -73,8 +74,8 @@ class Database(NamedTuple):
 
 class Certificate(NamedTuple):
     expiry: Expiry
-    hint: str
-    """How to renew it."""
+    hint: Hint | str
+    """How to renew it. Its commands already name the cluster."""
     endpoint: str = ""
     """The server that presents it, if it is not in a file."""
     member: str | None = None
@@ -110,14 +111,14 @@ def of_verification(cluster: str, result: Verification | None) -> list[HealthWar
         return []
     files = counted(result["encrypted"], "encrypted file")
     text = f"only the checksums of {files} of the backups were verified, because there was no key"
-    hint = f"conclave snapshot verify --identity FILE -c {cluster}"
+    hint = str(command("snapshot.verify", identity="FILE").on(cluster))
     return [_warning("backup-checksums-only", None, text, hint)]
 
 
 def strictly(health: HealthDocument) -> HealthDocument:
     """A copy in which each warning is also a reason, and degrades a healthy cluster."""
     reasons: list[HealthReason] = []
-    for each in health.get("warnings", ()):
+    for each in health["warnings"]:
         if each["code"] == "backup-checksums-only":  # the key belongs on another machine
             continue
         reasons.append({"member": each["member"], "code": "warning", "text": each["text"]})
@@ -215,7 +216,7 @@ def _described(
         yield (
             members.pop() if len(members) == 1 else None,
             f"the certificate {expiry.subject!r} {place} {verb} at {when}",
-            found[0].hint,
+            str(found[0].hint),
         )
 
 

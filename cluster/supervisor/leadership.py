@@ -102,6 +102,7 @@ def _reign(event: Event, gap_ms: float | None, reason: str) -> Reign:
         "duration_ms": None,
         "gap_ms": gap_ms,
         "reason": reason,
+        "cause": None,
     }
 
 

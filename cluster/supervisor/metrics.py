@@ -169,7 +169,7 @@ def _health(health: HealthDocument) -> Iterable[Metric]:
     warnings = GaugeMetricFamily(
         "conclave_health_warning", "1 for each current warning.", labels=["member", "code"]
     )
-    for each in sorted({(e["member"] or "", e["code"]) for e in health.get("warnings", ())}):
+    for each in sorted({(e["member"] or "", e["code"]) for e in health["warnings"]}):
         warnings.add_metric(each, 1)
     yield from (cluster, members, reasons, warnings)
     yield GaugeMetricFamily(
@@ -256,7 +256,7 @@ def _links(status: StatusDocument) -> Iterable[Metric]:
     for link in status["links"]:
         ends = [link["from"], link["to"]]
         counts.add_metric(ends, link["count"])
-        if (ratio := link.get("unanswered_ratio")) is not None:
+        if (ratio := link["unanswered_ratio"]) is not None:
             unanswered.add_metric(ends, ratio)
         for field, quantile in QUANTILES.items():
             value = link[field]  # type: ignore[literal-required]

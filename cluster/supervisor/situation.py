@@ -9,7 +9,7 @@ from typing import Final
 from conclave.cluster.members.rules.may_start import loss_of
 from conclave.cluster.members.rules.member import Condition, Member
 from conclave.cluster.model.document import HealthDocument, HealthReason, MemberHealth, exit_reason
-from conclave.cluster.model.hints import NOSPACE
+from conclave.cluster.model.hints import NOSPACE, Hint, command
 from conclave.cluster.model.state import State
 from conclave.cluster.process.restart_policy import ExitClass
 from conclave.cluster.repair.plan.choice import OF_SPACE, Step, next_steps
@@ -19,7 +19,6 @@ from conclave.cluster.supervisor.exit_cause import FAILPOINT
 from conclave.cluster.supervisor.health import ClusterFacts, alarms_of
 from conclave.cluster.supervisor.health_warnings import Outlook, nearly_full
 from conclave.cluster.supervisor.table import Node, Table
-from conclave.wording import command_for
 
 FAILED_STARTS: Final = 2
 """After so many, the store is a suspect, although no message blames it."""
@@ -96,7 +95,7 @@ def _member(
             inspection=node.inspection,
         )
     if node is not None and node.state is State.PAUSED:
-        member = replace(member, advice=command_for(facts.name, f"resume {name}"))
+        member = replace(member, advice=command("resume", name))
     is_absent = member.inspection is not None and member.inspection.has_no_process
     codes = {each["code"] for each in reasons}
     if node is not None and (node.state in COMING or node.timers or node.leaving):
@@ -133,10 +132,11 @@ def _exited(member: Member, node: Node, nodes: Table, *, runs_etcd: bool) -> Mem
         return replace(member, condition="lost")
     advice = cause.hint
     if runs_etcd and reason == ExitClass.CRASH.value and keeps_failing:
-        way_out = "recover" if nodes.lacks_quorum else f"replace {node.name}"
-        advice += f"; if its store is damaged: conclave {way_out}"
-    obstacle = "a start would fail in the same way" * cause.recurs
-    return replace(member, condition="down", advice=advice, obstacle=obstacle)
+        way_out = command("recover") if nodes.lacks_quorum else command("replace", node.name)
+        advice = Hint(advice, "; if its store is damaged: ", way_out)
+    if cause.recurs:
+        member = replace(member, obstacle="a start would fail in the same way")
+    return replace(member, condition="down", advice=advice)
 
 
 def add_hints(health: HealthDocument, now: Situation) -> None:
@@ -146,7 +146,7 @@ def add_hints(health: HealthDocument, now: Situation) -> None:
     for reason in health["reasons"]:
         if reason["member"] not in intended and (step := _step_for(reason, steps)):
             reason["hint"] = hints.of(step)
-    for warning in health.get("warnings", ()):
+    for warning in health["warnings"]:
         if warning["code"] == "quota-near" and (step := _first(steps, OF_SPACE)):
             warning["hint"] = hints.of(step)
 

@@ -26,11 +26,12 @@ from conclave.cluster.model.document import (
     StatusDocument,
     TlsDocument,
 )
+from conclave.cluster.model.hints import Hint
 from conclave.cluster.model.state import DOWN, State
 from conclave.cluster.process.restart_policy import ExitClass
 from conclave.cluster.process.usage import NOTHING, Usage
 from conclave.cluster.repair.plan.choice import next_steps
-from conclave.cluster.repair.plan.hints import Hints
+from conclave.cluster.repair.plan.hints import hint_of
 from conclave.cluster.settings.config import ClusterConfig, ClusterPaths
 from conclave.cluster.settings.engine_defaults import chosen_limits
 from conclave.cluster.supervisor.health import disk_stalled_ms
@@ -75,7 +76,7 @@ def status_document(
     services: Sequence[ServiceDocument] = (),
     reach: ReachDocument | None = None,
 ) -> StatusDocument:
-    """The status of the whole cluster.
+    """The status of the whole cluster. The daemon fills in `groups`, `operation` and `causes`.
 
     Args:
         usage: processor and memory use by node name.
@@ -131,9 +132,12 @@ def status_document(
             for member, learner in sorted(nodes.external_members.items())
         ],
         "services": list(services),
+        "groups": [],
         "links": links,
         "faults": faults,
         "fault_hits": supervisor.faults.hits(faults),
+        "operation": None,
+        "causes": [],
     }
 
 
@@ -175,7 +179,7 @@ def settings_of(config: ClusterConfig) -> dict[str, int | str]:
 
 
 def state_word(supervisor: Supervisor, health: HealthDocument) -> str:
-    """The value of `StatusDocument.state`."""
+    """The value of `StatusDocument.state`. DEGRADED means unavailable."""
     if supervisor.health.ready(health):
         return "READY"
     if all(node.state in DOWN for node in supervisor.nodes):
@@ -229,26 +233,26 @@ def _node(
         "faults": _faults(node, page),
         "age_ms": _rounded((now_ns - page.updated_at_ns) / 1e6) if page else None,
         "exit": node.exit,
-        "hint": next_command(supervisor, node),
+        "hint": str(next_command(supervisor, node)),
     }
 
 
-def next_command(supervisor: Supervisor, node: Node) -> str:
-    """The next command for a node that has ended, unless by a command; "" = none is known."""
+def next_command(supervisor: Supervisor, node: Node) -> Hint:
+    """The next command for a node that has ended, unless by a command; empty = none is known."""
     if node.state not in (State.STARTING, State.EXITED, State.FAILED):
-        return ""
+        return Hint()
     now = supervisor.health.situation()
     step = step_of(node.name, next_steps(now))
     if step is None or (step.action == "start" and step.is_intended and not step.advice):
-        return ""
-    return Hints(now, supervisor.config.name).of(step)
+        return Hint()
+    return hint_of(step, now).on(supervisor.config.name)
 
 
-def recovery_hint(supervisor: Supervisor) -> str:
-    """The next command if too few voters can start to replace the others; else ""."""
+def recovery_hint(supervisor: Supervisor) -> Hint:
+    """The next command if too few voters can start to replace the others; else empty."""
     now = supervisor.health.members_situation()
     step = step_of(None, next_steps(now))
-    return Hints(now, supervisor.config.name).of(step) if step else ""
+    return hint_of(step, now).on(supervisor.config.name) if step else Hint()
 
 
 def _quarantined(node: Node) -> bool:
@@ -325,6 +329,7 @@ def _links(
             "period_ms": link.period_ms,
             "age_ms": _rounded(link.age_ms),
             "count": link.count,
+            "unanswered_ratio": None,
         }
 
     links = [document(reading.node.name, link) for reading in readings for link in reading.links]

@@ -31,6 +31,7 @@ from conclave.cluster.host.refusal import limit_behind, with_limit
 from conclave.cluster.members.rules.inspection import Inspection
 from conclave.cluster.model.document import Exit, HealthDocument
 from conclave.cluster.model.errors import Conflict, WaitTimeout
+from conclave.cluster.model.hints import command
 from conclave.cluster.model.state import State
 from conclave.cluster.process import backup_credentials
 from conclave.cluster.process.process import Processes, exit_document
@@ -46,7 +47,6 @@ from conclave.cluster.supervisor.memory import MemoryKills
 from conclave.cluster.supervisor.readiness import Probe, Readiness
 from conclave.cluster.supervisor.table import Node, Table
 from conclave.node.faults.schema import DOWN
-from conclave.wording import command_for
 
 TICK_S = 0.05
 QUIET_TICK_S = 1.0
@@ -219,7 +219,7 @@ class Supervisor(Processes[Node]):
         if self.stores_in_use:
             raise Conflict(
                 "a recovery or a restore is unfinished",
-                hint=command_for(self.config.name, "recover"),
+                hint=command("recover").on(self.config.name),
             )
 
     @asynccontextmanager
@@ -360,7 +360,7 @@ class Supervisor(Processes[Node]):
     def _exit(self, process: Node, status: int) -> Exit:
         if not process.expected_exit:
             limit = limit_behind(process.exit_message)
-            process.exit_cause = cause_of(
+            cause = cause_of(
                 status,
                 process.name,
                 memory_ran_out=self._memory.ran_out(),
@@ -368,7 +368,10 @@ class Supervisor(Processes[Node]):
                 limit=limit.option if limit is not None else "",
                 installation=OWN.change(),
             )
-            process.exit_message = process.exit_message or process.exit_cause.cause
+            # The hint may have `down`, which deletes the data of an ephemeral cluster.
+            hint = cause.hint.on(self.config.name, is_ephemeral=self.config.ephemeral)
+            process.exit_cause = cause._replace(hint=hint)
+            process.exit_message = process.exit_message or cause.cause
             if not process.has_served:  # a member that crashes at work may start again
                 process.store_fault = self._hooks.store_fault(process)
         return exit_document(status, process.expected_exit, process.exit_message)

@@ -14,6 +14,7 @@ from typing import Protocol
 
 from conclave.cluster.diagnosis.sample import FullPort
 from conclave.cluster.members.rules.inspection import Inspection
+from conclave.cluster.model.hints import Hint
 from conclave.cluster.model.names import node_number
 from conclave.cluster.model.quorum import quorum_of
 from conclave.cluster.model.state import State
@@ -102,8 +103,8 @@ class Node(Process):
         return self.child.pid if self.child is not None else None
 
     @property
-    def next_command(self) -> str:
-        """The command to suggest to the user after the last exit; "" = none is known."""
+    def next_command(self) -> Hint:
+        """The command to suggest to the user after the last exit; empty = none is known."""
         return self.exit_cause.hint
 
     @property

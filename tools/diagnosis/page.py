@@ -26,7 +26,7 @@ CAUSES_MAX: Final = 20
 INCIDENTS_MAX: Final = 100
 TIMELINES_MAX: Final = 10
 """Only the latest incidents are shown, and fewer of them have plots."""
-JSON: Final = "conclave diagnose --json"
+JSON: Final = "`conclave diagnose --json`"
 
 
 def html_page(document: DiagnosisDocument, versions: Mapping[str, object]) -> str:

@@ -17,6 +17,7 @@ import msgspec
 
 from conclave.cluster.engine.external.machine import Machine
 from conclave.cluster.model.errors import BadRequest
+from conclave.cluster.model.hints import command
 from conclave.cluster.model.names import NODES_MAX
 from conclave.cluster.settings.config import ClusterConfig, Identity
 from conclave.cluster.settings.tls import Credentials
@@ -90,7 +91,7 @@ def described_in(config: ClusterConfig) -> ExternalCluster:
     except msgspec.MsgspecError as error:
         raise BadRequest(
             f"the stored connection {config.name!r} is corrupt: {error}",
-            hint=f"conclave connect {config.name} --endpoints URL",
+            hint=command("connect", config.name, endpoints="URL"),
         ) from error
 
 

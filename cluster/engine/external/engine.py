@@ -28,6 +28,8 @@ from conclave.cluster.engine.own import Engine, Fork
 from conclave.cluster.faults.fault import InjectedFault
 from conclave.cluster.model import external
 from conclave.cluster.model.errors import BadRequest, ClusterError, Conflict
+from conclave.cluster.model.external import new_password_hint
+from conclave.cluster.model.hints import Hint, command, then
 from conclave.cluster.observe.login import TIMEOUT_S
 from conclave.cluster.process import backup_credentials
 from conclave.cluster.process.attendant import Outside, OutsideOrder
@@ -156,7 +158,7 @@ class ConnectedEngine(ExternalEngine[ExternalCluster]):
         if method == "backup" and login.rejection:
             raise ClusterError(
                 f"cannot log in as {login.user}: {login.rejection}",
-                hint=f"supply the new password, then conclave connect {self._name}",
+                hint=new_password_hint(self._name),
             )
 
     async def _check_token(self) -> None:
@@ -174,7 +176,9 @@ class ConnectedEngine(ExternalEngine[ExternalCluster]):
         """Raises `BadRequest` if the target file has no working commands for a restart."""
         machine = self.machine(name)
         if reason := machine.restart_refusal if machine else self._absence():
-            text = f"cannot restart {name}: {reason}" + ", as of the last connect" * bool(machine)
+            text = f"cannot restart {name}: {reason}"
+            if machine:
+                text += ", as of the last connect"
             raise BadRequest(text, hint=self.check_hint)
         assert machine is not None
         return msgspec.structs.replace(machine.process(), may_start=self.guard_of(name))
@@ -185,7 +189,7 @@ class ConnectedEngine(ExternalEngine[ExternalCluster]):
         return machine.lack() if machine else self._absence()
 
     def check_repairable(self, name: str) -> None:
-        """Raise `BadRequest` unless `can_repair` has no objection."""
+        """Raise `BadRequest` if `can_repair` returns a reason."""
         if reason := self.can_repair(name):
             raise BadRequest(f"cannot act on {name}: {reason}", hint=self.check_hint)
 
@@ -199,12 +203,11 @@ class ConnectedEngine(ExternalEngine[ExternalCluster]):
         return self._monitor.evidence.cluster_id
 
     @property
-    def check_hint(self) -> str:
+    def check_hint(self) -> Hint:
         """The hint for commands of the target file that are missing or fail."""
-        again = f"conclave connect {self._name}"
         if self._cluster.target_file:
-            return f"check the file and the member, then {again}"
-        return f"{again} --target FILE --allow-maintenance"
+            return then("check the file and the member", command("connect", self._name))
+        return command("connect", self._name, target="FILE", allow_maintenance=True)
 
     def machine(self, name: str) -> Machine | None:
         return super().machine(name) if name in self._cluster.peer_urls else None

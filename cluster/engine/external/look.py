@@ -32,6 +32,7 @@ from conclave.cluster.model.errors import (
     InvariantViolated,
     WaitTimeout,
 )
+from conclave.cluster.model.hints import Hint, again
 from conclave.cluster.settings.config import ClusterPaths
 from conclave.cluster.supervisor.status import leader_document, status_document
 from conclave.cluster.supervisor.supervisor import Hooks, Supervisor
@@ -99,7 +100,7 @@ class Look:
         is_small = all(each.in_use_bytes <= HASHED_BYTES_MAX for each in seen if each)
         await self.comparer.compare(hashes=is_small)
         is_whole = is_small or len(members) == 1
-        return [] if is_whole else ["the members' hashes, which conclave diagnose compares"]
+        return [] if is_whole else ["the members' hashes, which `conclave diagnose` compares"]
 
     async def _await_details(self) -> None:
         """Wait for the certificates, and for the metrics: before etcd 3.6, they have the quota."""
@@ -115,7 +116,7 @@ class Look:
         if not self.supervisor.nodes.has_confirmed_quorum:
             raise Degraded(
                 self.supervisor.with_obstacles("no leader is confirmed"),
-                hint="run the command again after an election",
+                hint=Hint(again(), " after an election"),
             )
         return leader_document(self.supervisor, self._status())
 

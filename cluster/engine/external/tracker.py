@@ -191,7 +191,8 @@ class Tracker:
             "cluster_id": f"{self._evidence.cluster_id:x}",
             "maintenance": self._monitor.cluster.allows_maintenance,
         }
-        status["state"] = "READY" if status["state"] == "READY" else "DEGRADED"
+        if status["state"] != "READY":  # its start and its stop cannot be seen, only an outage
+            status["state"] = "DEGRADED"
         if quotas := [quota for each in members if (quota := quota_bytes(each))]:
             status["settings"]["quota-backend-bytes"] = min(quotas)
         for node in status["nodes"]:

@@ -27,7 +27,8 @@ from conclave.cluster.engine.external.verdict import (
 )
 from conclave.cluster.model.document import HealthReason
 from conclave.cluster.model.errors import NoSuchNode
-from conclave.cluster.model.external import data_loss_hint, replaced_hint
+from conclave.cluster.model.external import data_loss_hint, new_password_hint, replaced_hint
+from conclave.cluster.model.hints import Hint, command, then
 from conclave.cluster.model.quorum import quorum_of
 from conclave.cluster.observe.agreement import ALONE, Difference
 from conclave.cluster.observe.observation import Alarm
@@ -62,7 +63,7 @@ class View:
     def member(self, name: str) -> PolledMember:
         """Raises `NoSuchNode` if it has left the cluster."""
         if name not in self.seen:
-            raise NoSuchNode(f"{name} has been removed", hint="conclave status")
+            raise NoSuchNode(f"{name} has been removed", hint=command("status"))
         return self.seen[name][0]
 
     def description(self) -> ExternalCluster:
@@ -172,21 +173,27 @@ class View:
     def _history_reasons(self) -> list[HealthReason]:
         if self._reports_history and (change := self.monitor.history.record.change):
             text = f"acknowledged writes may be lost: {change}"
-            cluster = self.monitor.cluster
-            can_restore = cluster.allows_maintenance and bool(cluster.target_file)
-            hint = data_loss_hint(self._name, can_restore=can_restore)
-            for name, (member, _) in self.seen.items():
-                if self.monitor.history.has_seceded(member.id):
-                    voters = len(self.monitor.history.record.voters)
-                    way = "start them, and replace it"
-                    if voters - 1 < quorum_of(voters):
-                        way = f"then conclave recover -c {self._name}"
-                    hint += f"; or keep the others' data: stop {name}, {way}"
+            hint = str(self._history_hint().on(self._name))
             return [{"member": None, "code": "history-changed", "text": text, "hint": hint}]
         if self.is_history_in_doubt:
             text = "the members have not yet shown that they continue the cluster's history"
             return [{"member": None, "code": "unseen", "text": text}]
         return []
+
+    def _history_hint(self) -> Hint:
+        cluster, history = self.monitor.cluster, self.monitor.history
+        can_restore = cluster.allows_maintenance and bool(cluster.target_file)
+        hint = data_loss_hint(self._name, can_restore=can_restore)
+        voters = len(history.record.voters)
+        for name, (member, _) in self.seen.items():
+            if not history.has_seceded(member.id):
+                continue
+            if voters - 1 < quorum_of(voters):
+                steps = then(f"stop {name}", command("recover"))
+            else:
+                steps = Hint(f"stop {name}, start them, and replace it")
+            hint = Hint(hint, "; or keep the others' data: ", steps)
+        return hint
 
     def _access_reasons(self) -> list[HealthReason]:
         given, login = self.monitor.given(), self.monitor.login
@@ -199,14 +206,14 @@ class View:
             text = f"no member responds, so the state of the cluster is unknown ({problems})"
             reasons.append({"member": None, "code": "unreachable", "text": text})
             if others:
-                reasons[-1]["hint"] = replaced_hint(name)
+                reasons[-1]["hint"] = str(replaced_hint(name))
         elif foreign and not self._evidence.estranged:
             hint = "connect again without that endpoint"
             hint += ", with --allow-maintenance" if self.monitor.cluster.allows_maintenance else ""
             reasons.append({"member": None, "code": "unseen", "text": foreign, "hint": hint})
         if login.rejection:
             text = f"cannot log in as {login.user}: {login.rejection}"
-            hint = f"supply the new password, then conclave connect {name}"
+            hint = str(new_password_hint(name))
             reasons.append({"member": None, "code": "unseen", "text": text, "hint": hint})
         return reasons
 

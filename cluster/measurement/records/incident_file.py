@@ -63,7 +63,9 @@ def append_record(path: Path, record: Record) -> bool:
         try:
             size = os.fstat(file).st_size
             is_torn = size > 0 and os.pread(file, 1, size - 1) != b"\n"
-            line = b"\n" * is_torn + msgspec.json.encode(record) + b"\n"
+            line = msgspec.json.encode(record) + b"\n"
+            if is_torn:
+                line = b"\n" + line
             return os.write(file, line) == len(line)
         finally:
             os.close(file)

@@ -137,7 +137,9 @@ def _gaps(runs: Sequence[Run], began: float, now: float) -> list[str]:
         if last - max(first, began) >= GAP_S_MIN
     ]
     omitted = len(gaps) - GAPS_MAX
-    return [*[f"{omitted} earlier periods without records"] * (omitted > 0), *gaps[-GAPS_MAX:]]
+    if omitted > 0:
+        return [f"{omitted} earlier periods without records", *gaps[-GAPS_MAX:]]
+    return gaps
 
 
 def _pauses(runs: Sequence[Run], now: float) -> Iterator[tuple[float, float, str]]:

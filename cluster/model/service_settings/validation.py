@@ -6,6 +6,7 @@ import re
 from urllib.parse import urlsplit
 
 from conclave.cluster.model.errors import BadRequest
+from conclave.cluster.model.hints import Hint, command, either
 from conclave.cluster.model.names import NAME
 from conclave.cluster.model.selector import WORDS
 from conclave.cluster.model.service_settings.settings import (
@@ -49,7 +50,7 @@ def validate(settings: ServiceSettings) -> None:
     elif not settings.group and not (settings.run and settings.run[0]):
         raise BadRequest(
             f"service {name} has no command",
-            hint=f"conclave service add {name} --run COMMAND, or set `run` in the file",
+            hint=either(command("service.add", name, run="COMMAND"), "set `run` in the file"),
         )
     if not 0 <= settings.port <= (1 << 16) - max(1, settings.replicas):
         raise BadRequest(f"{settings.port} is not a valid port", hint="use 0 to pick a free port")
@@ -138,8 +139,11 @@ def _validate_replicas(settings: ServiceSettings) -> None:
     if settings.group and settings.trace:
         raise BadRequest(
             f"cannot trace service {name}: it is a service group and sends no requests itself",
-            hint=f"set 'trace' on {', '.join(settings.group)}; "
-            f"conclave trace {name} shows them all",
+            hint=Hint(
+                f"set 'trace' on {', '.join(settings.group)}; ",
+                command("trace", name),
+                " shows them all",
+            ),
         )
     if name in settings.group or len({*settings.group}) < len(settings.group):
         raise BadRequest(f"service group {name} lists a service twice, or lists itself")

@@ -398,7 +398,9 @@ def test_reason_keeps_its_hint_beside_a_measured_cause():
 
 
 def test_space_explains_only_its_own_alarm():
-    alarms = [reason("alarm", text=f"the {e} alarm is active") for e in ("CORRUPT", "NOSPACE")]
+    alarms = [
+        reason("alarm", alarm=e, text=f"the {e} alarm is active") for e in ("CORRUPT", "NOSPACE")
+    ]
 
     full, corrupt = causes(samples(everyone=ALARM | FULL), reasons=alarms)
 

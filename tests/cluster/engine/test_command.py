@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from conclave.cluster.engine.command import MemberAddress, chosen_flags, command
+from conclave.cluster.engine.command import MemberAddress, chosen_flags, command_line
 from conclave.cluster.model.errors import BadRequest
 from conclave.cluster.settings.engine_defaults import chosen_limits, default_config
 from conclave.transport.tls import ServerFiles
@@ -26,7 +26,9 @@ KNOWN = frozenset({"quota-backend-bytes", "experimental-corrupt-check-time", "au
 
 def told(tls: ServerFiles | None = None, *, joins: bool = False) -> set[str]:
     return set(
-        command("/etcd", CONFIG, PLACE, PEERS, token="t", joins=joins, tls=tls, known=frozenset())
+        command_line(
+            "/etcd", CONFIG, PLACE, PEERS, token="t", joins=joins, tls=tls, known=frozenset()
+        )
     )
 
 

@@ -32,16 +32,17 @@ def test_ending_has_a_cause_and_a_next_command(status: int, cause: str, hint: st
     found = cause_of(status, "n2")
 
     assert cause in found.cause
-    assert hint in found.hint
+    assert hint in str(found.hint)
 
 
 def test_limit_of_the_shell_is_named_instead_of_the_disk() -> None:
     found = cause_of(70, "n2", limit="-v")
 
     assert (
-        found.hint == "raise the limit (ulimit -v unlimited), then conclave down, then conclave up"
+        str(found.hint)
+        == "raise the limit (ulimit -v unlimited), then conclave down, then conclave up"
     )
-    assert "disk" not in found.relaunch
+    assert "disk" not in str(found.relaunch)
 
 
 def test_crash_after_an_upgrade_names_the_installation() -> None:
@@ -50,7 +51,7 @@ def test_crash_after_an_upgrade_names_the_installation() -> None:
     crashed = cause_of(1, "n2", installation=installation)
 
     assert crashed.cause == installation
-    assert "conclave down" in crashed.hint
+    assert "conclave down" in str(crashed.hint)
     assert cause_of(-SIGKILL, "n2", installation=installation).cause != installation
 
 

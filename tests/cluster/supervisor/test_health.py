@@ -219,10 +219,10 @@ def test_alarm_means_that_writes_are_refused(alarm: str, runs_etcd: bool, refusa
     ("backups", "expected"),
     [
         ({"overdue": False, "error": "it failed once"}, []),
-        ({}, [("the last is 3h00m old", "conclave status")]),
+        ({}, [("the last is 3h00m old", "conclave status -c default")]),
         (
             {"age_ms": 1.0, "lag_ms": 12_000.0},
-            [("the changes of the last 12.0 s are not saved in /b", "conclave status")],
+            [("the changes of the last 12.0 s are not saved in /b", "conclave status -c default")],
         ),
         (
             {"age_ms": None, "error": "the disk is full", "hint": "free it"},

@@ -44,7 +44,7 @@ def assert_left_alone(cluster: LiveCluster, reason: str, hint: str) -> None:
     assert reason in ended["detail"]
     shown = cluster.home("status", "-c", cluster.name).stdout
     assert f"{ended['detail']}; next: {hint}" in shown
-    assert cluster.events(0, "node.failed", NODE)[0]["hint"] == hint
+    assert cluster.events(0, "node.failed", NODE)[0]["hint"] == row["hint"]
     metrics = cluster.home.done("metrics", "-c", cluster.name)
     assert f'conclave_node_ended{{node="{NODE}",reason="{ended["reason"]}"}} 1.0' in metrics
 
