@@ -1,6 +1,7 @@
 """The table of methods, and the refusals of clusters that lack a method's capability."""
 
 from pathlib import Path
+from typing import is_typeddict
 
 import pytest
 import yaml
@@ -24,6 +25,10 @@ KINDS = (OWN, TARGET, OBSERVED, MAINTAINED)
 
 def permitted(kind):
     return {name for name, method in METHODS.items() if method.is_permitted(kind)}
+
+
+def test_each_result_is_a_typed_dict():
+    assert [name for name, method in METHODS.items() if not is_typeddict(method.result)] == []
 
 
 def test_local_cluster_has_all_methods():

@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
+import msgspec
 import pytest
 
 import conclave
@@ -121,7 +122,7 @@ def test_methods_answer_what_the_page_says(tmp_path: Path) -> None:
         answers.append(("down", daemon.client.call("down")))
 
     assert {name for name, _ in answers} == METHODS.keys() - REAL_ONLY
-    assert [name for name, answer in answers if not agrees(METHODS[name], answer)] == []
+    assert [(name, why) for name, each in answers if (why := mismatch(METHODS[name], each))] == []
     assert types <= LISTED
 
 
@@ -146,6 +147,21 @@ def test_add_answers_what_its_command_prints() -> None:
     assert keys_of(METHODS["add"]) == (set(printed.split()), set())
 
 
-def agrees(method: Declaration, answer: dict[str, Any]) -> bool:
-    required, optional = keys_of(method)
-    return required <= answer.keys() <= required | optional
+def mismatch(method: Declaration, answer: dict[str, Any]) -> str | None:
+    """How a result differs from its declared type."""
+    try:
+        declared: object = msgspec.to_builtins(msgspec.convert(answer, method.result))
+    except msgspec.ValidationError as error:
+        return str(error)
+    if undeclared := key_paths(answer) - key_paths(declared):  # `convert` drops them
+        return f"undeclared keys: {sorted(undeclared)}"
+    return None
+
+
+def key_paths(value: object, path: str = "$") -> set[str]:
+    """The paths of all keys in a JSON value."""
+    if isinstance(value, dict):
+        return {path}.union(*(key_paths(each, f"{path}.{key}") for key, each in value.items()))
+    if isinstance(value, list | tuple):
+        return {path}.union(*(key_paths(each, path) for each in value))
+    return {path}
