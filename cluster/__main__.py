@@ -120,8 +120,8 @@ def drop_inherited(keep: set[int]) -> None:
     signal.pthread_sigmask(signal.SIG_SETMASK, ())
 
 
-def load(modules: Iterable[str]) -> str:
-    """Import modules. Returns the traceback of a failure for the supervisor's log; "" = none."""
+def load(modules: Iterable[str]) -> str | None:
+    """Import modules. Returns the traceback of a failure for the supervisor's log, if any."""
     from importlib import import_module
 
     from conclave.cluster.process.zygote_main import avoid_dill
@@ -135,7 +135,7 @@ def load(modules: Iterable[str]) -> str:
         return traceback.format_exc()
     gc.freeze()  # so that a collection in a child does not copy every shared page
     gc.enable()
-    return ""
+    return None
 
 
 def receive(channel: Any, owner: int) -> list[int]:
@@ -150,7 +150,7 @@ def receive(channel: Any, owner: int) -> list[int]:
     return []
 
 
-def supervise(request: list[int], failure: str) -> NoReturn:
+def supervise(request: list[int], failure: str | None) -> NoReturn:
     """Run the supervisor of one cluster in a forked process.
 
     `failure` is the traceback of a failed import. If there is one, it is only logged.

@@ -22,8 +22,10 @@ from conclave.cluster.host.places import (
     ephemeral_location_file,
     location_file,
 )
-from conclave.cluster.management.http import OwnUserProtocol, send_error
+from conclave.cluster.management.boundary import Boundary
+from conclave.cluster.management.http import OwnUserProtocol
 from conclave.cluster.model.errors import Conflict
+from conclave.cluster.model.hints import Hint, command
 from conclave.transport.http1 import Request, Responder
 
 Handler = Callable[[Request, Responder], None]
@@ -34,7 +36,8 @@ RETRY_S = 1.0
 class LinkedSocket:
     """A second listener in the runtime directory, and the link to it."""
 
-    def __init__(self, runtime: Path, handle: Handler) -> None:
+    def __init__(self, runtime: Path, handle: Handler, boundary: Boundary) -> None:
+        self._boundary = boundary
         self._path = runtime / "linked.sock"
         self._shared = account_runtime_root() / runtime.name
         self._handle = handle
@@ -48,7 +51,7 @@ class LinkedSocket:
         listener.bind(str(self._path))
         self._path.chmod(FILE_MODE)
         self._server = await asyncio.get_running_loop().create_unix_server(
-            lambda: OwnHomeProtocol(self._handle, self._shared.name), sock=listener
+            lambda: OwnHomeProtocol(self._handle, self._boundary), sock=listener
         )
         create_link(self._shared, self._path)
 
@@ -66,12 +69,13 @@ class LinkedSocket:
 
 
 class OwnHomeProtocol(OwnUserProtocol):
-    """HTTP for all programs of this user, except those whose home has another cluster `name`."""
+    """HTTP for all programs of this user, except those whose home has a namesake cluster."""
 
-    def __init__(self, handle: Handler, name: str) -> None:
+    def __init__(self, handle: Handler, boundary: Boundary) -> None:
         super().__init__(self._handle_or_refuse, os.getuid())
         self._handle_accepted = handle
-        self._cluster = name
+        self._boundary = boundary
+        self._cluster = boundary.cluster
         self._meant: Path | None = None
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -87,9 +91,9 @@ class OwnHomeProtocol(OwnUserProtocol):
         refusal = Conflict(
             f"this socket belongs to cluster {self._cluster!r} in {data_root()}, but the client "
             f"has a cluster of the same name in {self._meant}",
-            hint=f'eval "$(conclave env -c {self._cluster})", then use "$CONCLAVE_SOCKET"',
+            hint=Hint('eval "$(', command("env"), ')", then use "$CONCLAVE_SOCKET"'),
         )
-        send_error(response, refusal)
+        self._boundary.send_error(response, refusal)
 
 
 def other_cluster_of(pid: int, name: str) -> Path | None:

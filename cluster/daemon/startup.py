@@ -22,8 +22,10 @@ from typing import Any
 
 from conclave.cluster.host.deadline import Deadline
 from conclave.cluster.host.log_file import last_lines
+from conclave.cluster.management.boundary import Boundary
 from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.model.errors import ClusterError, StartFailed, Stopping
+from conclave.cluster.model.hints import Hint, command
 from conclave.cluster.model.state import DOWN, State
 from conclave.cluster.supervisor import catching_up
 from conclave.cluster.supervisor.status import recovery_hint
@@ -45,7 +47,8 @@ NOT_STARTED = (
 class ProgressPipe:
     """Writes JSON lines to the launcher, which may end at any time."""
 
-    def __init__(self, descriptor: int | None) -> None:
+    def __init__(self, descriptor: int | None, boundary: Boundary) -> None:
+        self._boundary = boundary
         self._descriptor = descriptor
 
     def report(self, phase: str, ms: float, **facts: Any) -> None:
@@ -62,7 +65,7 @@ class ProgressPipe:
 
     def fail(self, error: ClusterError) -> None:
         """Report that the launch has failed, as the last line."""
-        self._write({"error": error.document()})
+        self._write({"error": self._boundary.document(error)})
 
     @contextmanager
     def watching_launcher(self, on_gone: Callable[[], None]) -> Iterator[None]:
@@ -251,17 +254,22 @@ class Startup:
             node.name: last_lines(self._log_path(node.name), LOG_TAIL_LINES) for node in failed
         }
         text = ", ".join(f"{name} exited ({reason})" for name, reason in reasons.items())
-        hints = [node.exit_cause.relaunch or f"conclave logs {node.name}" for node in failed]
-        config = self._supervisor.config
-        # No exit code of a real etcd tells that its data is corrupt.
-        if hints and config.engine == "etcd" and config.capabilities.runs_members:
-            hints[0] += "; if its data is corrupt: conclave recover"
         needed = self._supervisor.nodes.quorum_needed
         return StartFailed(
             f"{serving} of {len(nodes)} nodes are serving, {needed} needed: {text}",
-            hint=recovery_hint(self._supervisor) or (hints[0] if hints else "conclave doctor"),
+            hint=recovery_hint(self._supervisor) or self._hint_for(failed),
             data={"reasons": reasons, "log": tails},
         )
+
+    def _hint_for(self, failed: list[Node]) -> Hint:
+        if not failed:
+            return command("doctor")
+        hint = Hint(failed[0].exit_cause.relaunch or command("logs", failed[0].name))
+        config = self._supervisor.config
+        # No exit code of a real etcd tells that its data is corrupt.
+        if config.engine == "etcd" and config.capabilities.runs_members:
+            return Hint(hint, "; if its data is corrupt: ", command("recover"))
+        return hint
 
 
 def _reason(node: Node) -> str:

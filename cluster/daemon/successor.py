@@ -16,6 +16,7 @@ from conclave.cluster.client.launch import launch
 from conclave.cluster.engine.external.description import Secrets, described_in
 from conclave.cluster.host import exit_message
 from conclave.cluster.model.errors import BadRequest, ClusterError
+from conclave.cluster.model.hints import command
 from conclave.cluster.settings.config import ClusterConfig, paths_of
 
 
@@ -30,7 +31,7 @@ class Successor:
             raise BadRequest(f"invalid value for reconnect: {error}") from error
         self._config = config = ClusterConfig.from_document(settings)
         if not (running.is_connected and config.is_connected and config.name == running.name):
-            raise BadRequest("only a connected cluster can reconnect", hint="conclave connect")
+            raise BadRequest("only a connected cluster can reconnect", hint=command("connect"))
         described_in(config)
 
     def launch(self, owner: int, conclave: Sequence[str]) -> None:

@@ -7,4 +7,12 @@
 
 `command` opens it on request, and again after a restart. Nothing else here is loaded before. The
 page decides nothing: the state, the last outage and the permitted actions come with the events.
+
+    command        opens and closes the dashboard, and limits the methods of the page
+    server         the port and its routes
+    browser_auth   tokens, keys and tickets
+    keyspace       forwards requests for keys and leases to a member
+    drills         runs a drill; `drill_list` and `reports` list the drills and their reports
+    metrics_port   the port of `--metrics-listen`, with only the open routes
+    page/          the HTML, CSS and JavaScript
 """

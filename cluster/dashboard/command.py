@@ -15,11 +15,13 @@ from msgspec.structs import replace
 
 from conclave.cluster.host.ownership import read_own
 from conclave.cluster.host.places import write_json
-from conclave.cluster.management.http import Envelope, decode
+from conclave.cluster.management.boundary import Boundary, decode
+from conclave.cluster.management.http import Envelope
 from conclave.cluster.members.commands import Commands
 from conclave.cluster.methods.cluster import DashboardAddress, OpenDashboard
 from conclave.cluster.model.document import StatusDocument
-from conclave.cluster.model.errors import BadRequest, ClusterError
+from conclave.cluster.model.errors import BadRequest, ClusterError, Forbidden
+from conclave.cluster.model.hints import command
 from conclave.cluster.settings.config import ClusterPaths
 from conclave.cluster.supervisor.supervisor import Supervisor
 from conclave.transport.http1 import Handle, Request, Responder
@@ -65,6 +67,7 @@ class DashboardCommand:
         conclave: Sequence[str],
     ) -> None:
         self._conclave = conclave
+        self._boundary = Boundary.of(supervisor.config)
         self._supervisor = supervisor
         self._paths = paths
         self._management = management
@@ -118,10 +121,10 @@ class DashboardCommand:
         from conclave.cluster.dashboard.keyspace import Keyspace
         from conclave.cluster.dashboard.server import Dashboard
 
-        name = self._supervisor.config.name
+        boundary = self._boundary
         reports = self._paths.data / "drills"
-        drills = Drills(self._conclave, name, reports, wanted.directory, wanted.drills)
-        keyspace = Keyspace(self._endpoint, self._context, self._token, self._status)
+        drills = Drills(self._conclave, boundary, reports, wanted.directory, wanted.drills)
+        keyspace = Keyspace(self._endpoint, self._context, self._token, self._status, boundary)
         handlers = {
             "": self._forward,
             "v3": keyspace.handle,
@@ -130,7 +133,7 @@ class DashboardCommand:
         }
         # JSON makes a value a third larger.
         body_bytes_max = 2 * self._supervisor.config.max_request_bytes
-        dashboard = Dashboard(wanted.secret, handlers, body_bytes_max)
+        dashboard = Dashboard(wanted.secret, handlers, body_bytes_max, boundary)
         await dashboard.open(wanted.port)
         self.close()
         self._dashboard, self._drills = dashboard, drills
@@ -139,18 +142,15 @@ class DashboardCommand:
 
     def _forward(self, request: Request, response: Responder) -> None:
         """Answer a request of the page like one on the management socket, with two exceptions."""
-        from conclave.cluster.dashboard.server import refuse
-
         if request.path == "/v1/rpc" and chooses_files(request.body):
-            refuse(
-                response,
-                403,
-                "only the command line can name files, set the drill directory or add services",
-            )
+            reason = "only the command line can name files, set the drill directory or add services"
         elif request.path == "/v1/rpc" and self._reveals_password(request.body):
-            refuse(response, 403, "only the command line gets the password of an external etcd")
+            reason = "only the command line gets the password of an external etcd"
         else:
             self._management(request, response)
+            return
+        refusal = Forbidden(reason, hint=command("dashboard"))
+        self._boundary.send_error(response, refusal, status=403)
 
     def _reveals_password(self, body: bytes) -> bool:
         with suppress(BadRequest):  # the management API refuses it
@@ -158,13 +158,13 @@ class DashboardCommand:
             return is_token and self._supervisor.config.capabilities.login_per_command
         return False
 
-    def _endpoint(self) -> str:
+    def _endpoint(self) -> str | None:
         """The endpoint of the leader, else of any member that serves."""
         leader = self._supervisor.readiness.leadership.leader
         serving = self._supervisor.nodes.serving
         first = [node for node in serving if node.name == leader] or serving
         if not first:
-            return ""
+            return None
         is_direct = self._supervisor.config.capabilities.follows_members
         return first[0].direct_endpoint if is_direct else first[0].endpoint
 
@@ -194,10 +194,11 @@ def chooses_files(body: bytes) -> bool:
         call = decode(body, Envelope, "the request")
     except BadRequest:
         return False  # the management API refuses it
-    if call.method == "down" and "reconnect" in call.params:  # it has the members' commands
+    params = call.params or {}
+    if call.method == "down" and "reconnect" in params:  # it has the members' commands
         return True
     if call.method == "kv.restore":  # the page only undoes a deletion
-        return not call.params.keys() <= {"key_base64", "revision", "until"}
+        return not params.keys() <= {"key_base64", "revision", "until"}
     if call.method in ("service.add", "kv.get") or call.method.startswith("snapshot."):
         return True
-    return call.method == "dashboard" and not call.params.keys().isdisjoint({"directory", "drills"})
+    return call.method == "dashboard" and not params.keys().isdisjoint({"directory", "drills"})

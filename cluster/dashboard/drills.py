@@ -22,8 +22,9 @@ import msgspec
 
 from conclave.cluster.dashboard.drill_list import DrillList
 from conclave.cluster.dashboard.reports import Reports
-from conclave.cluster.management.http import decode, send_error, send_json
+from conclave.cluster.management.boundary import Boundary, decode, send_json
 from conclave.cluster.model.errors import BadRequest, ClusterError, Conflict
+from conclave.cluster.model.hints import command
 from conclave.cluster.process import backup_credentials
 from conclave.transport.http1 import Request, Responder
 
@@ -43,7 +44,6 @@ class Drills:
 
     Args:
         program: the words that run `conclave`. Its modules do not belong into a supervisor.
-        cluster: name of the cluster.
         root: folder of the reports, with one folder per run.
         directory, folder: where the user's own drills are, as for `DrillList`.
     """
@@ -51,14 +51,14 @@ class Drills:
     def __init__(
         self,
         program: Sequence[str],
-        cluster: str,
+        boundary: Boundary,
         root: Path,
         directory: str = "/",
         folder: str = "",
     ) -> None:
         self._program = program
         self.list = DrillList(program, directory, folder)
-        self._cluster = cluster
+        self._boundary = boundary
         self._root = root
         self._reports = Reports(root)
         self._beginning = asyncio.Lock()
@@ -104,9 +104,9 @@ class Drills:
                 case _:
                     raise BadRequest(f"{request.method} {request.path} does not exist")
         except ClusterError as error:
-            send_error(response, error)
+            self._boundary.send_error(response, error)
         except Exception as error:  # a report was modified, or a program deleted
-            send_error(response, ClusterError(f"{type(error).__name__}: {error}"))
+            self._boundary.send_error(response, ClusterError(f"{type(error).__name__}: {error}"))
 
     async def _document(self) -> dict[str, Any]:
         drills = await self.list.rows()
@@ -133,12 +133,19 @@ class Drills:
         wanted = decode(body, DrillRequest, "the drill request")
         drills = {drill.get("file", drill["name"]): drill for drill in await self.list.rows()}
         if wanted.name not in drills:
-            raise BadRequest(f"drill {wanted.name!r} not found", hint="conclave drill ls")
+            raise BadRequest(f"drill {wanted.name!r} not found", hint=command("drill.ls"))
         if mistake := drills[wanted.name].get("error"):
-            raise BadRequest(mistake, hint="conclave drill ls")
+            raise BadRequest(mistake, hint=command("drill.ls"))
         seed = [] if wanted.seed is None else ["--seed", str(wanted.seed)]
         found = ["--found"] if "file" in drills[wanted.name] else []
-        options = ["--cluster", self._cluster, "--report-dir", str(self._root), *seed, *found]
+        options = [
+            "--cluster",
+            self._boundary.cluster,
+            "--report-dir",
+            str(self._root),
+            *seed,
+            *found,
+        ]
         async with self._beginning:
             if self._process is not None:
                 raise Conflict(f"drill {self._name} is still running")

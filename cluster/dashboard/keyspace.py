@@ -17,12 +17,13 @@ from typing import Final
 
 import msgspec
 
-from conclave.cluster.dashboard.server import read
+from conclave.cluster.dashboard.server import read_body
 from conclave.cluster.keys.request import Request as Restore
-from conclave.cluster.management.http import JSON_TYPE, send_error, send_json
+from conclave.cluster.management.boundary import JSON_TYPE, Boundary, send_json
 from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.model.errors import BadRequest, ClusterError, Degraded, OutcomeUnknown
 from conclave.cluster.model.external import check_may_write
+from conclave.cluster.model.hints import command
 from conclave.node.client.connection import Address
 from conclave.transport.http1 import Request, Responder
 from conclave.transport.http1_client import Http1Client
@@ -33,7 +34,7 @@ PATHS: Final = {WRITE, "/v3/kv/range", "/v3/watch", "/v3/lease/leases", "/v3/lea
 CONNECT_S: Final = 2.0
 RESPONSE_S: Final = 15.0
 """Longer than etcd's own timeout, whose error says more."""
-LOOK_S: Final = 0.5
+CHECK_S: Final = 0.5
 
 
 class Deletion(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
@@ -47,7 +48,7 @@ class Keyspace:
     """Forwards requests.
 
     Args:
-        endpoint: the member to use now; "" = none serves.
+        endpoint: the member to use now; None = none serves.
         tls: the TLS context for https:// endpoints.
         token: the supervisor's token; "" = members do not use one.
         status: returns the cluster's status.
@@ -55,11 +56,13 @@ class Keyspace:
 
     def __init__(
         self,
-        endpoint: Callable[[], str],
+        endpoint: Callable[[], str | None],
         tls: Callable[[], ssl.SSLContext | None],
         token: Callable[[], str],
         status: Callable[[], StatusDocument],
+        boundary: Boundary,
     ) -> None:
+        self._boundary = boundary
         self._status = status
         self._endpoint = endpoint
         self._tls = tls
@@ -75,13 +78,12 @@ class Keyspace:
 
     def send_undo(self, request: Request, response: Responder) -> None:
         """Respond with the `kv restore` that undoes a deletion: its command and its parameters."""
-        if (deletion := read(request, response, Deletion)) is None:
-            return
-        revisions = {"revision": deletion.revision - 1, "until": deletion.revision}
-        connection = "-c", self._status()["cluster"]
-        command = Restore(key=deletion.key, connection=connection).command(**revisions)
+        deletion = read_body(request, Deletion)
+        restore = Restore(key=deletion.key, revision=deletion.revision - 1, until=deletion.revision)
+        undo = self._boundary.named(restore.command())
+        revisions = {"revision": restore.revision, "until": restore.until}
         params = {"key_base64": msgspec.to_builtins(deletion.key), **revisions}
-        send_json(response, 200, {"command": command, "params": params})
+        send_json(response, 200, {"command": str(undo), "params": params})
 
     async def _forward(self, request: Request, response: Responder) -> None:
         try:
@@ -91,10 +93,11 @@ class Keyspace:
                 )
             if request.path == WRITE:
                 check_may_write(self._status())
-            endpoint = self._endpoint()
+            if (endpoint := self._endpoint()) is None:
+                raise Degraded("no member is serving", hint=command("health"))
             client = await self._connect(endpoint)
         except ClusterError as error:
-            send_error(response, error)
+            self._boundary.send_error(response, error)
             return
         headers = {"Host": "member", "Connection": "close", "Grpc-Metadata-Hasleader": "true"}
         if token := self._token():
@@ -113,20 +116,18 @@ class Keyspace:
             if begun:
                 response.end()  # the member has disconnected; incomplete JSON shows that
             else:
-                send_error(response, _no_response(request, endpoint, error))
+                self._boundary.send_error(response, _no_response(request, endpoint, error))
         finally:
             if guard is not None:
                 guard.cancel()
             client.close()
 
     async def _close_when_replaced(self, endpoint: str, client: Http1Client) -> None:
-        while self._endpoint() in (endpoint, ""):
-            await asyncio.sleep(LOOK_S)
+        while self._endpoint() in (endpoint, None):
+            await asyncio.sleep(CHECK_S)
         client.close()
 
     async def _connect(self, endpoint: str) -> Http1Client:
-        if not endpoint:
-            raise Degraded("no member is serving", hint="conclave health")
         address = Address.parse(endpoint)
         host, port, context = address.host, address.port, self._tls() if address.secure else None
         try:
@@ -141,8 +142,8 @@ def _no_response(request: Request, endpoint: str, error: OSError) -> ClusterErro
     if isinstance(error, TimeoutError):
         text = f"{endpoint} did not respond within {RESPONSE_S:g} s"
     if request.path == WRITE:
-        return OutcomeUnknown(f"{text}; the write may have been committed", hint="conclave health")
-    return Degraded(text, hint="conclave health")
+        return OutcomeUnknown(f"{text}; the write may have been committed", hint=command("health"))
+    return Degraded(text, hint=command("health"))
 
 
 async def _copy(client: Http1Client, response: Responder) -> None:

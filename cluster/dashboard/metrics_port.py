@@ -12,8 +12,8 @@ from conclave.cluster.supervisor.supervisor import Supervisor
 from conclave.transport.http1 import Handle, Limits, Request, Responder
 from conclave.transport.request_memory import RequestMemory
 
-LOOK_S: Final = 0.5
-"""The time between two looks at the setting, and between two attempts to open the port."""
+CHECK_S: Final = 0.5
+"""The time between two checks of the setting, and between two attempts to open the port."""
 LIMITS: Final = Limits(body_bytes_max=1024)
 
 
@@ -26,19 +26,19 @@ class MetricsPort:
 
     async def run(self) -> None:
         """Serve until cancelled. The cluster runs on while the port is taken."""
-        reported = ""
+        reported: str | None = None
         while True:
             wanted = self._supervisor.config.metrics_listen
             try:
                 if read_metrics_listen(wanted)[1]:
                     await self._serve(wanted)
-                reported = ""
+                reported = None
             except Conflict as error:
                 if error.message != reported:
                     reported = error.message
                     self._supervisor.events.append("metrics.failed", reason=reported)
             if wanted == self._supervisor.config.metrics_listen:
-                await asyncio.sleep(LOOK_S)
+                await asyncio.sleep(CHECK_S)
 
     async def _serve(self, address: str) -> None:
         """Return when the setting has changed."""
@@ -61,7 +61,7 @@ class MetricsPort:
         with closing(server):
             try:
                 while address == self._supervisor.config.metrics_listen:
-                    await asyncio.sleep(LOOK_S)
+                    await asyncio.sleep(CHECK_S)
             finally:
                 for connection in tuple(connections):
                     connection.leave()

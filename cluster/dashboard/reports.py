@@ -11,6 +11,7 @@ from conclave.cluster.host.ownership import read_found
 from conclave.cluster.host.places import parse_json
 from conclave.cluster.host.reports import REPORT, REPORT_BYTES_MAX
 from conclave.cluster.model.errors import BadRequest, NotRunning
+from conclave.cluster.model.hints import command
 
 SHOWN_MAX: Final = 50
 WARNINGS_MAX: Final = 3
@@ -58,7 +59,7 @@ class Reports:
             raise BadRequest(f"unknown report file {name!r}: use one of {', '.join(FILES)}")
         try:
             if run not in os.listdir(self._root):
-                raise NotRunning(f"report {run!r} not found", hint="conclave drill reports")
+                raise NotRunning(f"report {run!r} not found", hint=command("drill.reports"))
             content = read_found(self._root / run / name, REPORT_BYTES_MAX, any_owner=True)
             return FILES[name], content
         except OSError as error:

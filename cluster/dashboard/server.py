@@ -2,7 +2,7 @@
 
     GET  / and its files                      the page
     GET  /hello?nonce=                        {"proof"}: this server knows the secret
-    POST /session  {"token"}                  {"key", "secret", "body_bytes_max"}
+    POST /session  {"token"}                  {"cluster", "key", "secret", "body_bytes_max"}
     GET  /ticket/…                            the path of a ticket
     GET  /health, /metrics, /livez, /readyz   as on the management socket
 
@@ -30,8 +30,9 @@ import msgspec
 
 from conclave.cluster.dashboard.browser_auth import NONCE_CHARS_MAX, BrowserAuth
 from conclave.cluster.host.kept_code import KEPT
-from conclave.cluster.management.http import decode, send_error, send_json
+from conclave.cluster.management.boundary import Boundary, Query, decode, read_query, send_json
 from conclave.cluster.model.errors import BadRequest, ClusterError, Conflict, Forbidden
+from conclave.cluster.model.hints import Hint, command
 from conclave.transport.http1 import Handle, Headers, Http1Protocol, Limits, Request, Responder
 from conclave.transport.request_memory import RequestMemory
 
@@ -62,6 +63,12 @@ ALWAYS: Headers = (
 )
 
 
+class HelloQuery(Query, frozen=True):
+    """The query of `/hello`. The dashboard's other routes have no query parameters."""
+
+    nonce: str = ""
+
+
 class Token(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
     """Body of `POST /session`."""
 
@@ -86,10 +93,14 @@ class Dashboard:
 
     Args:
         handlers: for authorised requests, by the first part of the path; "" is for all others.
+            Only that one takes query parameters. A handler may raise `ClusterError`.
         body_bytes_max: limit of one request.
     """
 
-    def __init__(self, secret: str, handlers: Mapping[str, Handle], body_bytes_max: int) -> None:
+    def __init__(
+        self, secret: str, handlers: Mapping[str, Handle], body_bytes_max: int, boundary: Boundary
+    ) -> None:
+        self._boundary = boundary
         self._secret = secret
         self._handlers = handlers
         self._connections: set[BrowserConnection] = set()
@@ -114,7 +125,7 @@ class Dashboard:
         except OSError as error:
             raise Conflict(
                 f"the dashboard cannot use port {port}: {error.strerror}",
-                hint="conclave dashboard --port 0 uses any free port",
+                hint=Hint(command("dashboard", port=0), " uses any free port"),
             ) from error
         self.port = self._server.sockets[0].getsockname()[1]
         self._auth = BrowserAuth(self.port, self._secret, time.monotonic)
@@ -134,13 +145,19 @@ class Dashboard:
     def handle(self, request: Request, response: Responder) -> None:
         """Answer one request."""
         response.always = [*ALWAYS, ("content-security-policy", POLICY)]
+        try:
+            self._route(request, response)
+        except ClusterError as error:
+            self._boundary.send_error(response, error)
+
+    def _route(self, request: Request, response: Responder) -> None:
         file = self._files.get(request.path)
         if not self._auth.names_this_server(request):
-            refuse(response, 403, f"this server only serves http://{HOST}:{self.port}/")
+            self._refuse(response, 403, f"this server only serves http://{HOST}:{self.port}/")
         elif file is not None and request.method in ("GET", "HEAD"):
             response.respond(200, [("content-type", file.kind)], file.content)
         elif request.path == "/hello":
-            nonce = request.query.get("nonce", [""])[-1][:NONCE_CHARS_MAX]
+            nonce = read_query(request, HelloQuery).nonce[:NONCE_CHARS_MAX]
             send_json(response, 200, {"proof": self._auth.prove(nonce)})
         elif request.path == "/session" and request.method == "POST":
             self._log_in(request, response)
@@ -149,8 +166,9 @@ class Dashboard:
         elif request.path in OPEN:
             self._forward(request, response)
         elif not self._auth.has_key(request):
-            refuse(response, 401, "this browser is not authorized")
+            self._refuse(response, 401, "this browser is not authorized")
         elif request.path == "/session":
+            read_query(request, Query)
             self._send_key(response)
         elif request.path == "/ticket":
             self._issue_ticket(request, response)
@@ -159,31 +177,42 @@ class Dashboard:
 
     def _forward(self, request: Request, response: Responder) -> None:
         first = request.path.partition("/")[2].partition("/")[0]
-        self._handlers.get(first, self._handlers[""])(request, response)
+        if first and first in self._handlers:
+            read_query(request, Query)
+            self._handlers[first](request, response)
+        else:
+            self._handlers[""](request, response)
+
+    def _refuse(self, response: Responder, status: int, reason: str) -> None:
+        """Respond to a request without authorisation."""
+        refusal = Forbidden(reason, hint=command("dashboard"))
+        self._boundary.send_error(response, refusal, status=status)
 
     def _log_in(self, request: Request, response: Responder) -> None:
-        token = read(request, response, Token)
-        if token is None:
-            return
-        if self._auth.admit(token.token):
+        read_query(request, Query)
+        if self._auth.admit(read_body(request, Token).token):
             self._send_key(response)
         else:
-            refuse(response, 401, "the link was already used, or has expired")
+            self._refuse(response, 401, "the link was already used, or has expired")
 
     def _send_key(self, response: Responder) -> None:
-        keys = {"key": self._auth.key, "secret": self._auth.secret}
+        keys = {
+            "cluster": self._boundary.cluster,
+            "key": self._auth.key,
+            "secret": self._auth.secret,
+        }
         send_json(response, 200, {**keys, "body_bytes_max": self._limits.body_bytes_max})
 
     def _issue_ticket(self, request: Request, response: Responder) -> None:
-        wanted = read(request, response, Path)
-        if wanted is not None:
-            send_json(response, 200, {"path": f"/ticket/{self._auth.issue(wanted.path)}"})
+        read_query(request, Query)
+        ticket = self._auth.issue(read_body(request, Path).path)
+        send_json(response, 200, {"path": f"/ticket/{ticket}"})
 
     def _serve_ticket(self, request: Request, response: Responder) -> None:
         path = self._auth.redeem(request.path.removeprefix("/ticket/"))
         response.always = [*ALWAYS, ("content-security-policy", SANDBOX)]
         if path is None or request.method != "GET":
-            refuse(response, 401, "this link has expired; open it from the dashboard again")
+            self._refuse(response, 401, "this link has expired; open it from the dashboard again")
         else:
             self._forward(msgspec.structs.replace(request, path=path, target=path), response)
 
@@ -243,21 +272,11 @@ class BrowserConnection(Http1Protocol):
         self._timer = asyncio.get_running_loop().call_later(IDLE_S, self._close_if_idle)
 
 
-def read(request: Request, response: Responder, kind: type[T]) -> T | None:
-    """The body of a POST request; None = it was refused."""
-    try:
-        if request.method != "POST":
-            raise BadRequest(f"{request.path} requires POST")
-        return decode(request.body, kind, "the request body")
-    except BadRequest as error:
-        send_error(response, error)
-    return None
-
-
-def refuse(response: Responder, status: int, reason: str) -> None:
-    """Answer a request without authorisation."""
-    error: ClusterError = Forbidden(reason, hint="conclave dashboard")
-    send_json(response, status, {"error": error.document()})
+def read_body(request: Request, kind: type[T]) -> T:
+    """The body of a POST request. Raises `BadRequest` for another method or another form."""
+    if request.method != "POST":
+        raise BadRequest(f"{request.path} requires POST")
+    return decode(request.body, kind, "the request body")
 
 
 def read_files() -> dict[str, File]:

@@ -33,6 +33,7 @@ from conclave.cluster.faults.fault import (
 from conclave.cluster.host.event import EventLog
 from conclave.cluster.model.document import Event, FaultDocument
 from conclave.cluster.model.errors import BadRequest, Conflict
+from conclave.cluster.model.hints import command, either
 from conclave.cluster.model.names import NODE_NAME
 from conclave.node.faults.schema import (
     CLIENTS,
@@ -138,7 +139,7 @@ class ActiveFaults:
             raise Conflict(
                 f"too many faults: {len(wanted)} requested, {len(self._entries)} active, the "
                 f"limit is {FAULTS_MAX}",
-                hint="conclave heal, or name fewer nodes or links",
+                hint=either(command("heal"), "name fewer nodes or links"),
             )
         made = self._register(wanted, for_ms)
         self._publish()
@@ -157,7 +158,7 @@ class ActiveFaults:
             BadRequest: there has never been a fault with this ID.
         """
         if unknown := [number for number in ids if not 0 < number <= self._last_id]:
-            raise BadRequest(f"fault {unknown[0]} not found", hint="conclave faults")
+            raise BadRequest(f"fault {unknown[0]} not found", hint=command("faults"))
         over = [entry for number in ids if (entry := self._entries.pop(number, None)) is not None]
         if not over:
             return []

@@ -9,6 +9,7 @@ from collections.abc import Callable, Collection, Mapping
 from functools import partial
 from typing import Final
 
+from conclave.cluster.management.boundary import Boundary
 from conclave.cluster.management.fault_commands import FaultCommands
 from conclave.cluster.members.commands import Commands
 from conclave.cluster.methods.faults import Slow
@@ -16,10 +17,10 @@ from conclave.cluster.model.capabilities import capabilities_of
 from conclave.cluster.model.document import CLIENT, ActionsDocument, Refusal, StatusDocument
 from conclave.cluster.model.errors import ClusterError
 from conclave.cluster.model.external import check_may_drill, check_may_write
+from conclave.cluster.model.hints import command
 from conclave.cluster.model.state import DOWN, LIVE, State
 from conclave.cluster.process.process import Process
 from conclave.cluster.supervisor.table import Node
-from conclave.wording import command_for
 
 RUNNING: Final = frozenset({State.RUNNING})
 STATES: Final[Mapping[str, Collection[State]]] = {
@@ -48,6 +49,7 @@ class Actions:
     def __init__(self, commands: Commands, faults: FaultCommands) -> None:
         self._commands = commands
         self._faults = faults
+        self._boundary = Boundary.of(commands.supervisor.config)
 
     def document(self, status: StatusDocument) -> ActionsDocument:
         """The actions at the moment of a status."""
@@ -60,19 +62,21 @@ class Actions:
         }
         processes = [*commands.supervisor.nodes, *commands.services]
         return {
-            "refused": {name: why for name, check in checks.items() if (why := refusal(check))},
+            "refused": {
+                name: why for name, check in checks.items() if (why := self._refusal(check))
+            },
             "subjects": {
                 **{each.name: self._of_process(each, status) for each in processes},
                 CLIENT: self._of_links(CLIENT),
             },
-            "start": command_for(status["cluster"], "up"),
+            "start": str(self._boundary.named(command("up"))),
         }
 
     def _of_process(self, process: Process, status: StatusDocument) -> dict[str, bool]:
         found = {
             method: process.state in states
             for method, states in STATES.items()
-            if not refusal(partial(self._check_command, method, process))
+            if not self._refusal(partial(self._check_command, method, process))
         }
         if isinstance(process, Node) and "transfer" in found:
             found["transfer"] &= not process.learner and status["leader"] not in (
@@ -85,25 +89,26 @@ class Actions:
             found.pop("restart", None)
             found.pop("start", None)
         for name, example in SLOW.items():
-            if not refusal(partial(self._faults.check_slow, example, process)):
+            if not self._refusal(partial(self._faults.check_slow, example, process)):
                 found[name] = True
         return found | self._of_links(process.name)
 
     def _of_links(self, name: str) -> dict[str, bool]:
-        return {} if refusal(partial(self._faults.check_cut, name)) else {"link": True}
+        return {} if self._refusal(partial(self._faults.check_cut, name)) else {"link": True}
 
     def _check_command(self, method: str, process: Process) -> None:
         self._commands.dispatcher.check_permitted(method)
         if isinstance(process, Node) and method not in REPAIRS:
             self._commands.check_permitted(method, [process.name])
 
-
-def refusal(check: Callable[[], object]) -> Refusal | None:
-    """Why a check fails; None = it passes."""
-    try:
-        check()
-    except ClusterError as error:
-        return {"message": error.message, "hint": error.hint}
-    except OSError as error:  # the check of a service's links needs a socket
-        return {"message": str(error), "hint": "conclave doctor"}
-    return None
+    def _refusal(self, check: Callable[[], object]) -> Refusal | None:
+        """Why a check fails; None = it passes."""
+        try:
+            check()
+        except ClusterError as error:
+            message, hint = error.message, error.advice
+        except OSError as error:  # the check of a service's links needs a socket
+            message, hint = str(error), command("doctor")
+        else:
+            return None
+        return {"message": message, "hint": str(self._boundary.named(hint))}

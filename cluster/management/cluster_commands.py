@@ -34,7 +34,8 @@ from conclave.cluster.model.document import (
     LeaderDocument,
     StatusDocument,
 )
-from conclave.cluster.model.errors import BadRequest, Degraded, WaitTimeout
+from conclave.cluster.model.errors import BadRequest, Degraded, NoSuchNode, WaitTimeout
+from conclave.cluster.model.hints import command
 from conclave.cluster.model.selector import resolve
 from conclave.cluster.supervisor.catching_up import reporting
 from conclave.cluster.supervisor.health import of_members
@@ -51,8 +52,8 @@ CONFIRMATION_MS_MAX = 5_000.0
 """The longest wait for a majority to confirm the leader, however long the election timeout is."""
 
 
-class DaemonPort(Protocol):
-    """What these commands need besides the supervisor. `daemon.Daemon` implements it."""
+class StatusSource(Protocol):
+    """The state of the whole cluster. `daemon.api.Api` implements it."""
 
     def status(self) -> StatusDocument:
         """The status document at this moment."""
@@ -62,6 +63,10 @@ class DaemonPort(Protocol):
 
     async def confirms_leader(self, node: Node, timeout_ms: float) -> bool:
         """Whether a majority confirms the leader that a node knows."""
+
+
+class Stopper(Protocol):
+    """The end of the cluster. `daemon.shutdown.Shutdown` implements it."""
 
     async def check_wipe(self) -> None:
         """Raise `Conflict` if the data is the only copy of writes that should be backed up."""
@@ -79,7 +84,8 @@ class ClusterCommands:
     def __init__(
         self,
         commands: Commands,
-        daemon: DaemonPort,
+        api: StatusSource,
+        stopper: Stopper,
         tracker: Tracker | None = None,
         comparer: Comparer | None = None,
     ) -> None:
@@ -88,7 +94,8 @@ class ClusterCommands:
         self._comparer = comparer
         self._commands = commands
         self._supervisor = commands.supervisor
-        self._daemon = daemon
+        self._api = api
+        self._stopper = stopper
         commands.dispatcher.handle(Ping, self._ping)
         commands.dispatcher.handle(Status, self._status)
         commands.dispatcher.handle(Health, self._health)
@@ -98,7 +105,7 @@ class ClusterCommands:
         commands.dispatcher.handle(Down, self._down)
 
     async def _ping(self, _: Ping) -> Pong:
-        status = self._daemon.status()
+        status = self._api.status()
         return {
             "pid": status["supervisor"]["pid"],
             "uptime_ms": status["uptime_ms"],
@@ -106,7 +113,7 @@ class ClusterCommands:
         }
 
     async def _status(self, _: Status) -> StatusDocument:
-        return self._daemon.status()
+        return self._api.status()
 
     async def _health(self, params: Health) -> HealthDocument:
         since_ns = time.monotonic_ns()
@@ -117,7 +124,7 @@ class ClusterCommands:
         await self._commands.gate.review()
         await self._supervisor.health.measure_disks()
         health = await self._supervisor.measured_health(params.heartbeat_max_ms, since_ns)
-        health = self._daemon.explained(health)
+        health = self._api.explained(health)
         return strictly(health) if params.strict else health
 
     async def _leader(self, _: Leader) -> LeaderDocument:
@@ -136,16 +143,16 @@ class ClusterCommands:
                 end_ms = min(clock() + timeout_ms, last_end_ms)
                 continue
             if confirmed:
-                return leader_document(supervisor, self._daemon.status())
+                return leader_document(supervisor, self._api.status())
             if clock() < end_ms:  # a new leader fails the reads that waited for its election
                 await asyncio.sleep(RETRY_S)
                 continue
             raise Degraded(
                 f"there is no leader right now: no majority confirms {name}, which was elected "
                 f"in term {term}",
-                hint="conclave health",
+                hint=command("health"),
             )
-        raise Degraded("there is no leader right now", hint="conclave wait leader")
+        raise Degraded("there is no leader right now", hint=command("wait", "leader"))
 
     async def _is_confirmed(self, leader: str, timeout_ms: float) -> bool:
         if self._tracker is not None:
@@ -155,7 +162,7 @@ class ClusterCommands:
         asked = nodes.get(leader) or next((n for n in nodes.serving if not n.learner), None)
         if asked is None or timeout_ms <= 0:
             return False
-        return await self._daemon.confirms_leader(asked, timeout_ms)
+        return await self._api.confirms_leader(asked, timeout_ms)
 
     async def _resolve(self, params: Resolve) -> Resolved:
         names = resolve(params.selector, self._commands.candidates(), self._commands.random)
@@ -176,10 +183,10 @@ class ClusterCommands:
 
     async def _down(self, params: Down) -> StoppedCluster:
         if params.wipe and not params.allow_data_loss:
-            await self._daemon.check_wipe()
+            await self._stopper.check_wipe()
         names = [node.name for node in self._supervisor.nodes if node.live and node.starts]
-        relaunches = params.reconnect and self._daemon.expect_successor(params.reconnect)
-        await self._daemon.shut_down(wipe=params.wipe, timeout_ms=params.timeout_ms)
+        relaunches = params.reconnect and self._stopper.expect_successor(params.reconnect)
+        await self._stopper.shut_down(wipe=params.wipe, timeout_ms=params.timeout_ms)
         stopped: StoppedCluster = {"stopped": names, "wiped": params.wipe}
         if relaunches:
             stopped["relaunches"] = True
@@ -191,14 +198,26 @@ class ClusterCommands:
             if params.condition.strip() != "healthy":
                 raise BadRequest(
                     f"a heartbeat limit applies only to 'healthy', not to {params.condition!r}",
-                    hint=f"conclave wait healthy --heartbeat-max {params.heartbeat_max_ms:g}ms",
+                    hint=command("wait", "healthy", heartbeat_max=f"{params.heartbeat_max_ms:g}ms"),
                 )
             condition = self._healthy_within(params.heartbeat_max_ms)
         match condition:
-            case StatusCondition(holds):
+            case StatusCondition(holds, node):
+                if node is not None:
+                    self._check_exists(node)
                 await self._until_holds(holds, params)
             case EventCondition(matches):
                 await self._until_event(matches, params)
+
+    def _check_exists(self, name: str) -> None:
+        """Raise `NoSuchNode` for a name whose condition would only time out."""
+        nodes = [node["name"] for node in self._api.status()["nodes"]]
+        if name not in nodes and name not in self._commands.services.selectors:
+            raise NoSuchNode(
+                f"no node matches {name!r}",
+                hint=command("status"),
+                data={"selector": name, "nodes": nodes},
+            )
 
     def _healthy_within(self, limit_ms: float) -> StatusCondition:
         healthy, since_ns = Healthy(), time.monotonic_ns()
@@ -215,7 +234,7 @@ class ClusterCommands:
 
         def held() -> bool:
             nonlocal since
-            if not holds(self._daemon.status()):
+            if not holds(self._api.status()):
                 since = None
                 return False
             since = clock() if since is None else since
@@ -238,7 +257,7 @@ class ClusterCommands:
         try:
             await self._supervisor.until(true, params.timeout_ms, text)
         except WaitTimeout as error:
-            status = self._daemon.status()
+            status = self._api.status()
             if limit_ms is not None:
                 status["health"], _ = self._supervisor.health.look_with_limit(limit_ms, 0)
             error.data = {"condition": text, "status": status}
@@ -246,9 +265,10 @@ class ClusterCommands:
                 reasons = [reason["text"] for reason in of_members(status["health"])]
                 if text.strip() == "healthy" and not reasons:
                     reasons = without_contact(status["health"], params.timeout_ms)
-                causes = self._daemon.explained(status["health"]).get("causes", [])
+                causes = self._api.explained(status["health"]).get("causes", [])
                 if limit_ms is not None:
                     reasons += [f"cause: {cause['summary']}" for cause in causes]
-                error.message, error.hint = "; ".join([error.message, *reasons]), "conclave health"
-                error.hint += "" if limit_ms is None else f" --heartbeat-max {limit_ms:g}ms"
+                error.message = "; ".join([error.message, *reasons])
+                limit = None if limit_ms is None else f"{limit_ms:g}ms"
+                error.advice = command("health", heartbeat_max=limit)
             raise

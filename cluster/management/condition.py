@@ -25,7 +25,7 @@ COMPARE = {
     "=": operator.eq,
 }
 FIGURE = re.compile(r"(term|commit|elections)\s*(>=|<=|>|<|=)\s*(\d{1,19})")
-NODE = re.compile(r"(?:node|service)\s+([\w.-]+)\s*=\s*([\w-]+)")
+NODE = re.compile(r"(node|service)\s+([\w.-]+)\s*=\s*([\w-]+)")
 EVENT = re.compile(r"event\s+([\w.*-]+)")
 LIVE_WORDS = frozenset(state.value for state in LIVE)
 DOWN_WORDS = frozenset(state.value for state in DOWN)
@@ -41,6 +41,8 @@ class StatusCondition:
     """A condition that is checked against each status. It may remember earlier ones."""
 
     holds: Callable[[StatusDocument], bool]
+    node: str | None = None
+    """The node that it names, which must exist. A service may be added during the wait."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,10 +71,11 @@ def parse(text: str) -> Condition:
     if figure := FIGURE.fullmatch(text):
         return _figure(figure[1], figure[2], int(figure[3]))
     if node := NODE.fullmatch(text):
-        if node[2] not in STATE_WORDS:
+        if node[3] not in STATE_WORDS:
             states = ", ".join(sorted(STATE_WORDS))
-            raise BadRequest(f"unknown state {node[2]!r}", hint=f"one of: {states}")
-        return _node(node[1], node[2])
+            raise BadRequest(f"unknown state {node[3]!r}", hint=f"one of: {states}")
+        holds = _in_state(node[2], node[3])
+        return StatusCondition(holds, node[2] if node[1] == "node" else None)
     if event := EVENT.fullmatch(text):
         pattern = event[1]
         return EventCondition(lambda seen: fnmatch.fnmatchcase(str(seen["type"]), pattern))
@@ -90,7 +93,7 @@ def _figure(name: str, relation: str, bound: int) -> StatusCondition:
             return StatusCondition(lambda status: compare(status["elections"], bound))
 
 
-def _node(name: str, wanted: str) -> StatusCondition:
+def _in_state(name: str, wanted: str) -> Callable[[StatusDocument], bool]:
     words = DOWN_WORDS if wanted == "down" else {wanted}
 
     def holds(status: StatusDocument) -> bool:
@@ -102,7 +105,7 @@ def _node(name: str, wanted: str) -> StatusCondition:
             rows[f"{row['name']}.leader"] = "running" if row.get("leaders") else "stopped"
         return rows.get(name) in words
 
-    return StatusCondition(holds)
+    return holds
 
 
 class Converged:

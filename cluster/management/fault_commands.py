@@ -41,6 +41,7 @@ from conclave.cluster.model.document import (
     faults_document,
 )
 from conclave.cluster.model.errors import BadRequest, ClusterError, NoSuchNode
+from conclave.cluster.model.hints import Hint, command, either
 from conclave.cluster.model.link_selector import (
     LinkDirection,
     between,
@@ -69,7 +70,7 @@ from conclave.transport.mesh.fault import Impairment
 SHAPES = {"ring": ring, "bridge": bridge}
 OPTIONS = {"duplicate": "dup"}
 """Options of `link` whose name differs from the parameter."""
-NO_QUORUM = "quorum is lost: no write can commit until conclave heal"
+NO_QUORUM = Hint("quorum is lost: no write can commit until ", command("heal"))
 Asked = TypeVar("Asked", bound=Params)
 
 
@@ -117,7 +118,7 @@ class FaultCommands:
         if (params.shape is None) == (not params.groups):
             raise BadRequest(
                 "specify either groups of nodes or a shape",
-                hint="conclave partition minority, or ring",
+                hint=either(command("partition", "minority"), "ring"),
             )
         parts, rest = self._parts.split([each for group in params.groups for each in group])
         if parts:
@@ -244,7 +245,7 @@ class FaultCommands:
             if (link.impairment.blocked or link.impairment.loss == 1) and not link.impairment.count
         }
         if not quorum_left(voters, nodes.quorum_needed, cut):
-            answer["warning"] = NO_QUORUM
+            answer["warning"] = str(NO_QUORUM.on(self._supervisor.config.name))
         return answer
 
     # Nodes.
@@ -327,7 +328,7 @@ def found(selectors: Sequence[str], processes: Sequence[P]) -> Sequence[P]:
     """
     if not processes:
         text = " ".join(selectors)
-        raise NoSuchNode(f"no node matches {text!r}", hint="conclave status")
+        raise NoSuchNode(f"no node matches {text!r}", hint=command("status"))
     return processes
 
 
@@ -371,9 +372,9 @@ def slow_faults(params: Slow, process: Process) -> list[InjectedFault]:
     if process.outside:
         raise BadRequest(
             f"{process.name} is managed by another program, so only its links can be slowed",
-            hint=f"conclave link {process.name}-leader --delay 200ms",
+            hint=command("link", f"{process.name}-leader", delay="200ms"),
         )
-    check_slow(params, process.name if member == CLIENTS else "")
+    check_slow(params, process.name if member == CLIENTS else None)
     found = list[InjectedFault]()
     if params.cpu is not None:
         found.append(CpuFault(id=UNNUMBERED, member=member, share=params.cpu))
@@ -387,8 +388,8 @@ def slow_faults(params: Slow, process: Process) -> list[InjectedFault]:
     return found
 
 
-def check_slow(params: Slow, service: str) -> None:
-    """Check that a `slow` command has an effect. `service` is its name; "" = it is for a node.
+def check_slow(params: Slow, service: str | None) -> None:
+    """Check that a `slow` command has an effect. `service` is its name; None = it is for a node.
 
     Raises:
         BadRequest: it has none.
@@ -398,7 +399,7 @@ def check_slow(params: Slow, service: str) -> None:
         raise BadRequest(
             f"{service} is a service: only its CPU can be limited, because it uses the machine's "
             "disk and clock",
-            hint=f"conclave slow {service} --cpu 20%",
+            hint=command("slow", service, cpu="20%"),
         )
     if not of_nodes and params.cpu is None:
         raise BadRequest(
@@ -418,7 +419,7 @@ def check_point(params: Failpoint) -> None:
         near = meant(params.point, POINTS)
         raise BadRequest(
             f"unknown failpoint {params.point!r}" + (f"; did you mean {near}?" if near else ""),
-            hint="conclave failpoint ls",
+            hint=command("failpoint", "ls"),
         )
     if (params.action == "sleep") == (not params.sleep_ms):
         raise BadRequest(

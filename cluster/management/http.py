@@ -1,27 +1,27 @@
 """The supervisor's management socket: HTTP/1.1 and JSON, for this user and root only.
 
     GET  /v1/status  /v1/nodes/{n}  /v1/nodes/{n}/log  /v1/faults  /v1/history  /v1/trend?since_ms=
-    GET  /v1/leader  /v1/actions  /v1/events?since=&follow=1&status_ms=
+    GET  /v1/leader  /v1/actions  /v1/events?since=&follow=&status_ms=
     GET  /health?heartbeat_max_ms=&strict=  /metrics  /livez  /readyz
     POST /v1/rpc     {"id", "method", "params", "deadline_ms"} → {"id", "ok", "result" | "error"}
 
 The socket has mode 0600 in a directory of mode 0700. In addition, the kernel is asked for the user
 of each connection, because modes can be changed and descriptors can be passed on. `transport.http1`
-reads and writes the connections; this module only routes requests.
+reads and writes the connections, and `boundary` the documents. This module routes requests.
 """
 
 from __future__ import annotations
 
 import asyncio
-import json
 import os
 import re
 import socket
 import traceback
 from collections.abc import Callable, Mapping
 from contextlib import nullcontext
+from functools import partial
 from pathlib import Path
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 import msgspec
 
@@ -30,7 +30,15 @@ from conclave.cluster.host.event import EventLog
 from conclave.cluster.host.installation import HINT, OWN
 from conclave.cluster.host.ownership import peer_uid
 from conclave.cluster.host.refusal import with_limit
-from conclave.cluster.methods.method import Milliseconds
+from conclave.cluster.management.boundary import (
+    Boundary,
+    Query,
+    decode,
+    encode_line,
+    read_query,
+    send_json,
+)
+from conclave.cluster.methods.method import Count, Milliseconds, Period
 from conclave.cluster.model.document import (
     EVENT_SNAPSHOT,
     ActionsDocument,
@@ -41,12 +49,11 @@ from conclave.cluster.model.document import (
     faults_document,
 )
 from conclave.cluster.model.errors import BadRequest, ClusterError, NoSuchNode, WaitTimeout
+from conclave.cluster.model.hints import Hint, command
 from conclave.cluster.model.request_id import request_id
 from conclave.cluster.operations.caller import command_context, sending_progress
 from conclave.transport.http1 import Http1Protocol, Request, Responder
 
-T = TypeVar("T")
-JSON_TYPE = ("content-type", "application/json")
 LINES_TYPE = ("content-type", "application/x-ndjson")
 TEXT_TYPE = ("content-type", "text/plain; charset=utf-8")
 METRICS_TYPE = ("content-type", "text/plain; version=0.0.4; charset=utf-8")
@@ -54,8 +61,6 @@ NODE_PATH = re.compile(r"/v1/nodes/(?P<name>[^/]*)(?P<rest>.*)")
 DEADLINE_MS = 60_000
 BACKLOG_EVENTS_MAX = 10_000
 SNAPSHOT_MS_MIN = 100
-STATUS_BY_EXIT = {2: 400, 3: 404, 4: 504, 5: 500, 6: 503, 7: 409}
-"""The exit code of a `ClusterError` → its HTTP status."""
 FORBIDDEN = b"HTTP/1.1 403 Forbidden\r\nconnection: close\r\ncontent-length: 0\r\n\r\n"
 
 
@@ -64,9 +69,38 @@ class Envelope(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
 
     method: str
     id: int | str = 0
-    params: dict[str, Any] = {}
+    params: dict[str, Any] | None = None
     deadline_ms: Milliseconds | None = None
     login: tuple[str, str] | None = None
+
+
+class HealthQuery(Query, frozen=True):
+    """The query of `/health`. With any parameter, the route runs the method `health`."""
+
+    heartbeat_max_ms: Period | msgspec.UnsetType = msgspec.UNSET
+    strict: bool | msgspec.UnsetType = msgspec.UNSET
+
+
+class EventsQuery(Query, frozen=True):
+    """The query of `/v1/events`."""
+
+    since: Count = 0
+    follow: bool = False
+    status_ms: Milliseconds = 0
+
+
+class TrendQuery(Query, frozen=True):
+    """The query of `/v1/trend`."""
+
+    since_ms: Count = 0
+
+
+QUERIES: Mapping[str, type[Query]] = {
+    "/health": HealthQuery,
+    "/v1/events": EventsQuery,
+    "/v1/trend": TrendQuery,
+}
+"""The other routes have no query parameters."""
 
 
 class ClusterApi(Protocol):
@@ -109,12 +143,14 @@ class ClusterApi(Protocol):
 class ManagementSocket:
     """Routes requests to a `ClusterApi`."""
 
-    def __init__(self, api: ClusterApi) -> None:
+    def __init__(self, api: ClusterApi, boundary: Boundary) -> None:
         self._api = api
+        self._boundary = boundary
         self._servers: list[asyncio.Server] = []
         self._tasks: set[asyncio.Task[None]] = set()
         self._streams: set[Stream] = set()
-        self._gets: dict[str, Callable[[Request, Responder], None]] = {
+        # Each of these gets the query of its route.
+        self._gets: dict[str, Callable[[Any, Responder], None]] = {
             "/v1/status": lambda _, response: send_json(response, 200, self._api.status()),
             "/v1/leader": self._leader,
             "/v1/actions": lambda _, response: send_json(
@@ -165,26 +201,29 @@ class ManagementSocket:
         try:
             self._route(request, response)
         except ClusterError as error:
-            send_error(response, error)
+            self._boundary.send_error(response, error)
         except Exception as error:  # a failed read changes no state, so the supervisor goes on
-            send_error(response, unexpected_error(request.path, error))
+            self._boundary.send_error(response, unexpected_error(request.path, error))
 
     def _route(self, request: Request, response: Responder) -> None:
         if request.path == "/v1/rpc":
             if request.method != "POST":
                 raise BadRequest("/v1/rpc requires POST")
+            read_query(request, Query)
             self._rpc(request, response)
         elif request.method not in ("GET", "HEAD"):
             raise BadRequest(f"{request.path} requires GET")
         elif request.path in self._gets:
-            self._gets[request.path](request, response)
+            query = read_query(request, QUERIES.get(request.path, Query))
+            self._gets[request.path](query, response)
         elif (found := NODE_PATH.fullmatch(request.path)) and found["rest"] in self._node_gets:
+            read_query(request, Query)
             self._node_gets[found["rest"]](found["name"], response)
         else:
             of_node = [f"/v1/nodes/{{name}}{rest}" for rest in self._node_gets]
             paths = sorted([*self._gets, *of_node, "/v1/rpc"])
             error = BadRequest(f"no such path: {request.path}", data={"paths": paths})
-            send_json(response, 404, {"error": error.document()})
+            self._boundary.send_error(response, error, status=404)
 
     def _log(self, name: str, response: Responder) -> None:
         self._node(name)
@@ -214,46 +253,35 @@ class ManagementSocket:
         """`progress` is the header with which a client asks for reports."""
         deadline = Deadline.of(envelope.deadline_ms, DEADLINE_MS)
         deadline.fixed &= progress != "extend"
+        fail = partial(self._boundary.send_error, response, id=envelope.id, ok=False)
         try:
             with (
                 sending_progress(response) if progress in ("report", "extend") else nullcontext(),
                 request_id(envelope.id if isinstance(envelope.id, str) else ""),
             ):
                 async with deadline.enforced():
-                    result = await self._api.call(envelope.method, envelope.params)
+                    result = await self._api.call(envelope.method, envelope.params or {})
         except TimeoutError:
-            late = WaitTimeout(f"{envelope.method}: {deadline.expiry}")
-            send_error(response, late, id=envelope.id, ok=False)
+            fail(WaitTimeout(f"{envelope.method}: {deadline.expiry}"))
         except ClusterError as error:
-            send_error(response, error, id=envelope.id, ok=False)
+            fail(error)
         except (OSError, ImportError) as error:  # mostly a full disk; nothing is inconsistent
-            send_error(response, unexpected_error(envelope.method, error), id=envelope.id, ok=False)
+            fail(unexpected_error(envelope.method, error))
         except Exception as error:
             # The command may be half done, so the supervisor ends after the answer.
-            send_error(response, unexpected_error(envelope.method, error), id=envelope.id, ok=False)
+            fail(unexpected_error(envelope.method, error))
             raise
         else:
             send_json(response, 200, {"id": envelope.id, "ok": True, "result": result})
 
-    def _leader(self, _: Request, response: Responder) -> None:
+    def _leader(self, _: Query, response: Responder) -> None:
         self._get_by_call("leader", {}, response, lambda found: send_json(response, 200, found))
 
-    def _health(self, request: Request, response: Responder) -> None:
+    def _health(self, query: HealthQuery, response: Responder) -> None:
         def send(health: Mapping[str, Any]) -> None:
             send_json(response, 200 if health["state"] == "healthy" else 503, health)
 
-        # A misspelled check is refused, because the response would look like a passed check.
-        params: dict[str, object] = {
-            name: decode(values[-1].encode(), float, f"{name} (use heartbeat_max_ms=NUMBER)")
-            for name, values in request.query.items()
-            if "heartbeat" in name.lower()
-        }
-        params |= {
-            name: decode(values[-1].encode(), bool, f"{name} (use strict=true)")
-            for name, values in request.query.items()
-            if "strict" in name.lower()
-        }
-        if params:
+        if params := msgspec.to_builtins(query):
             self._get_by_call("health", params, response, send)
         else:
             send(self._api.health())
@@ -271,31 +299,29 @@ class ManagementSocket:
             try:
                 send(await self._api.call(method, params))
             except ClusterError as error:
-                send_error(response, error)
+                self._boundary.send_error(response, error)
             except Exception as error:  # as in `handle`
-                send_error(response, unexpected_error(method, error))
+                self._boundary.send_error(response, unexpected_error(method, error))
 
         self._keep(asyncio.create_task(run()), response)
 
-    def _faults(self, _: Request, response: Responder) -> None:
+    def _faults(self, _: Query, response: Responder) -> None:
         status = self._api.status()
         send_json(response, 200, faults_document(status["faults"], status["uptime_ms"]))
 
-    def _trend(self, request: Request, response: Responder) -> None:
-        response.respond(200, [LINES_TYPE], self._api.trend(number(request, "since_ms")))
+    def _trend(self, query: TrendQuery, response: Responder) -> None:
+        response.respond(200, [LINES_TYPE], self._api.trend(query.since_ms))
 
-    def _events(self, request: Request, response: Responder) -> None:
-        since = number(request, "since")
-        if not number(request, "follow"):
-            lines = b"".join(encode_line(event) for event in self._api.events.since(since))
+    def _events(self, query: EventsQuery, response: Responder) -> None:
+        if not query.follow:
+            lines = b"".join(encode_line(event) for event in self._api.events.since(query.since))
             response.start(200, [LINES_TYPE])
             response.write(lines)
             response.end()
             return
-        every_ms = number(request, "status_ms")
         stream = Stream(response, self._snapshot, self._streams.discard)
         self._streams.add(stream)
-        stream.begin(self._api.events, since, every_ms)
+        stream.begin(self._api.events, query.since, query.status_ms)
 
     def _snapshot(self) -> Event:
         status = self._api.status()  # first, because it may record a change of the health
@@ -396,58 +422,18 @@ def _cancel(task: asyncio.Task[None]) -> None:
     task.cancel()
 
 
-def number(request: Request, name: str) -> int:
-    """An integer query parameter; 0 if it is missing.
-
-    Raises:
-        BadRequest: it is no number.
-    """
-    text = request.query.get(name, ["0"])[-1]
-    if not (text.isascii() and text.isdigit() and len(text) < 20):
-        raise BadRequest(f"{name} must be a number, not {text!r}")
-    return int(text)
-
-
-def encode_line(document: Mapping[str, Any]) -> bytes:
-    """A JSON document on one line."""
-    return json.dumps(document, separators=(",", ":")).encode() + b"\n"
-
-
-def send_json(response: Responder, status: int, document: Mapping[str, Any]) -> None:
-    """Answer with a JSON document."""
-    response.respond(status, [JSON_TYPE], encode_line(document))
-
-
-def decode(body: bytes, kind: type[T], what: str) -> T:
-    """Decode the body of a request.
-
-    Raises:
-        BadRequest: it does not have the expected form.
-    """
-    try:
-        return msgspec.json.decode(body, type=kind)
-    except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
-        raise BadRequest(f"failed to parse {what}: {error}") from error
-
-
-def send_error(response: Responder, error: ClusterError, **more: object) -> None:
-    """Answer with an error document. The HTTP status follows from the exit code."""
-    status = STATUS_BY_EXIT.get(error.exit_code, 500)
-    send_json(response, status, {**more, "error": error.document()})
-
-
 def unexpected_error(what: str, error: Exception) -> ClusterError:
     """The answer to a request that failed because of the system or a defect."""
     if isinstance(error, OSError):
         where = f": {error.filename}" if error.filename else ""
         reason = with_limit(error.strerror or str(error))
-        return ClusterError(f"{what}: {reason}{where}", hint="conclave doctor")
+        return ClusterError(f"{what}: {reason}{where}", hint=command("doctor"))
     traceback.print_exception(error)
     if isinstance(error, ImportError):
         return ClusterError(f"{what}: {OWN.change() or error}", hint=HINT)
     return ClusterError(
         f"{what}: the supervisor failed: {type(error).__name__}: {error}",
-        hint="conclave logs supervisor, for the traceback",
+        hint=Hint(command("logs", "supervisor"), ", for the traceback"),
         data={"cause": "this is a bug in conclave, not a problem with your command"},
     )
 

@@ -20,6 +20,7 @@ from conclave.cluster.methods.services import (
 )
 from conclave.cluster.model.document import AnswersDocument, PromisesDocument
 from conclave.cluster.model.errors import BadRequest, NoSuchNode
+from conclave.cluster.model.hints import command
 from conclave.cluster.services.group import Group
 from conclave.cluster.services.service import Service
 
@@ -90,7 +91,7 @@ class ServiceCommands:
                 )
         raise NoSuchNode(
             f"service {name!r} not found",
-            hint="conclave service ls",
+            hint=command("service.ls"),
             data={"selector": name, "nodes": list(self._services.names)},
         )
 

@@ -16,6 +16,7 @@ from conclave.cluster.faults.fault import NewFault
 from conclave.cluster.methods.faults import Link
 from conclave.cluster.model.document import NOT_CUT, WrongAnswer
 from conclave.cluster.model.errors import BadRequest
+from conclave.cluster.model.hints import Hint, command
 from conclave.cluster.model.link_selector import LinkDirection
 from conclave.cluster.model.state import State
 from conclave.cluster.services.service import Service
@@ -104,7 +105,7 @@ def check_answer(params: Link, link: LinkDirection) -> None:
     if not link.client:
         raise BadRequest(
             f"--answer requires a client at one end, but {link} has none",
-            hint="for example: conclave link shop-all --answer lost --count 1",
+            hint=Hint("for example: ", command("link", "shop-all", answer="lost", count=1)),
         )
     alone = Link(ways=params.ways, answer=params.answer, count=params.count, for_ms=params.for_ms)
     if any(getattr(params, name) != getattr(alone, name) for name in Link.__struct_fields__):

@@ -23,6 +23,7 @@ from conclave.cluster.methods.services import (
 )
 from conclave.cluster.model.digest import whole_hash
 from conclave.cluster.model.errors import BadRequest, Conflict, NoSuchNode
+from conclave.cluster.model.hints import command
 from conclave.cluster.model.names import NAME, NODE_NAME
 from conclave.cluster.model.point import Point, Trap, WritePattern
 
@@ -52,7 +53,7 @@ class TraceCommands:
             if name not in self._services and not self._has_trace(name):
                 raise NoSuchNode(
                     f"service {name!r} not found",
-                    hint="conclave service ls",
+                    hint=command("service.ls"),
                     data={"selector": name, "nodes": list(self._services.names)},
                 )
         names = names or [*dict.fromkeys([*self._services.names, *self._taps.names])]
@@ -81,7 +82,9 @@ class TraceCommands:
 
     async def _set_trap(self, params: SetTrap) -> TrappedReplicas:
         if self._engine.permission is not None:
-            raise BadRequest("traps are not supported on a target", hint="conclave explore --help")
+            raise BadRequest(
+                "traps are not supported on a target", hint=command("explore", help=True)
+            )
         if max(map(len, chain((params.verb, params.key), *params.writes))) > WORD_MAX:
             raise BadRequest(f"a trap's verb and key must be at most {WORD_MAX} characters")
         if params.fault == "stale" and not (params.verb == "list" and params.version):
@@ -89,7 +92,7 @@ class TraceCommands:
         replicas = self._services.select(params.service)
         if not all(map(self._is_traced, replicas)):
             raise NoSuchNode(
-                f"traced service {params.service!r} not found", hint="conclave service ls"
+                f"traced service {params.service!r} not found", hint=command("service.ls")
             )
         trap = Trap(
             number=self._taps.trap.number + 1 if self._taps.trap else 1,

@@ -213,16 +213,6 @@ class RestoreSnapshot(OnState, Method[RestoredSnapshot], frozen=True, kw_only=Tr
             return 0
         return "auto" if self.bump_revision is True else self.bump_revision
 
-    def options(self) -> str:
-        """The same on a command line that asks no question."""
-        words = (
-            "--dry-run" if self.dry_run else "--yes",
-            {"auto": "", 0: "--keep-revisions"}.get(self.bump, f"--bump-revision {self.bump}"),
-            "--skip-hash-check" * self.skip_hash_check,
-            "--disable-auth" * self.disable_auth,
-        )
-        return " ".join(filter(None, words))
-
 
 class FromSource(Params, frozen=True):
     """Base class of commands that read keys as they were."""

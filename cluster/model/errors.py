@@ -118,7 +118,7 @@ class NoSuchNode(ClusterError):
     """No node matches a selector; data: `selector`, `nodes`."""
 
     code = "no-such-node"
-    exit_code = 3
+    exit_code = 2
 
 
 class WaitTimeout(ClusterError):

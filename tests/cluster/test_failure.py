@@ -17,6 +17,7 @@ import pytest
 
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.host import exit_message
+from conclave.cluster.management.boundary import Boundary
 from conclave.cluster.management.http import ManagementSocket
 from conclave.cluster.model.errors import ClusterError, NotRunning
 from tests.support.cluster_daemon import Daemon
@@ -49,7 +50,7 @@ def test_bug_in_the_supervisor_is_reported_as_its_failure(
     send_request: Callable[[ClusterClient], object],
 ) -> None:
     async def serve_and_request(path: Path) -> object:
-        management = ManagementSocket(cast(Any, BrokenSupervisor()))
+        management = ManagementSocket(cast(Any, BrokenSupervisor()), Boundary("default"))
         await management.listen(path)
         asyncio.get_running_loop().set_exception_handler(lambda *_: None)  # do not end the test
         try:

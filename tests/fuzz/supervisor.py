@@ -23,6 +23,7 @@ from conclave.cluster.engine.own import OwnEngine
 from conclave.cluster.host.event import EventLog, read_events
 from conclave.cluster.management import condition
 from conclave.cluster.management.actions import Actions
+from conclave.cluster.management.boundary import Boundary
 from conclave.cluster.management.cluster_commands import ClusterCommands
 from conclave.cluster.management.fault_commands import FaultCommands
 from conclave.cluster.management.http import ManagementSocket
@@ -318,7 +319,7 @@ class DaemonPort:
         self._verbs = Commands(
             supervisor, services, Random(1), Gate(supervisor, SupervisedDriver(supervisor))
         )
-        ClusterCommands(self._verbs, self)
+        ClusterCommands(self._verbs, self, self)
         maintenance = Maintenance(self._verbs, Turns())
         transfers = Transfers(self._verbs, maintenance, self.move_leader, lambda: None)
         ProcessCommands(self._verbs, self, transfers, maintenance)
@@ -384,7 +385,7 @@ class DaemonPort:
 
     async def call(self, method: str, params: Mapping[str, Any]) -> Mapping[str, Any]:
         """Run a verb."""
-        return await self._verbs.call(method, params)
+        return await self._verbs.dispatcher.call(method, params)
 
 
 @cache
@@ -434,7 +435,7 @@ class Recorder(Wire):
 
 
 async def _ask(stream: bytes, *, whole: bool) -> None:
-    management = ManagementSocket(DaemonPort())
+    management = ManagementSocket(DaemonPort(), Boundary("default"))
     protocol = Http1Protocol(management.handle)
     transport = Recorder()
     protocol.connection_made(transport)

@@ -528,7 +528,7 @@ def test_start_of_a_quarantined_node_names_the_repair(daemon: Daemon) -> None:
         daemon.client.start(["n3"])
 
     (daemon.paths.data / "n3" / "orders").unlink()
-    assert failure.value.hint == daemon.node("n3")["hint"] == "conclave replace n3"
+    assert failure.value.hint == daemon.node("n3")["hint"] == "conclave replace n3 -c default"
 
 
 @pytest.mark.e2e
@@ -544,7 +544,7 @@ def test_majority_in_quarantine_names_the_recovery(tmp_path: Path) -> None:
             daemon.client.replace(["n1"])
 
     assert start.value.hint == replacement.value.hint
-    assert start.value.hint == "conclave recover"
+    assert start.value.hint == "conclave recover -c default"
 
 
 def test_start_that_fails_for_some_is_partly_done(daemon: Daemon) -> None:
@@ -567,7 +567,7 @@ def test_transfer_to_a_paused_node_names_resume(daemon: Daemon) -> None:
     with pytest.raises(ClusterError, match=f"{paused} is paused") as failure:
         daemon.client.transfer(paused)
 
-    assert failure.value.hint == f"conclave resume {paused}"
+    assert failure.value.hint == f"conclave resume {paused} -c default"
 
 
 def test_pause_shows_the_last_figures_with_their_age(daemon: Daemon) -> None:

@@ -10,6 +10,7 @@ import pytest
 
 from conclave.cluster.daemon.startup import ProgressPipe, Startup
 from conclave.cluster.host.event import EventLog
+from conclave.cluster.management.boundary import Boundary
 from conclave.cluster.model.errors import StartFailed
 from conclave.cluster.process.zygote import ForkedChild
 from conclave.cluster.settings.config import ClusterConfig
@@ -40,7 +41,11 @@ def test_startup_fails_when_no_node_can_be_forked(tmp_path: Path) -> None:
             ClusterConfig(nodes=1), nodes, events, Hooks(fork=fork, probe=probe)
         )
         startup = Startup(
-            supervisor, ProgressPipe(None), tmp_path.joinpath, time.monotonic(), missing
+            supervisor,
+            ProgressPipe(None, Boundary("default")),
+            tmp_path.joinpath,
+            time.monotonic(),
+            missing,
         )
         async with asyncio.timeout(60):
             await startup.run(lambda: status_of("DOWN"))

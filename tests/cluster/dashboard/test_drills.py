@@ -15,6 +15,7 @@ from typing import Any
 import pytest
 
 from conclave.cluster.dashboard.drills import Drills
+from conclave.cluster.management.boundary import Boundary
 from conclave.tools.own_program import conclave_command
 from conclave.transport.http1 import Http1Protocol
 
@@ -45,7 +46,7 @@ def run(
     async def main() -> None:
         loop = asyncio.get_running_loop()
         loop.set_exception_handler(lambda _, context: escaped.append(context))
-        behind = Drills(program, "name", root, str(root), folder)
+        behind = Drills(program, Boundary("name"), root, str(root), folder)
         server = await loop.create_server(lambda: Http1Protocol(behind.handle), "127.0.0.1", 0)
         port = server.sockets[0].getsockname()[1]
 

@@ -97,6 +97,28 @@ def test_client_without_a_key_gets_no_data(browser: Browser, path: str) -> None:
     assert Browser(browser.port, "wrong").ask("GET", path).status == 401
 
 
+@pytest.mark.parametrize(
+    ("method", "path"),
+    [
+        *(("GET", path) for path in ("/hello", "/session", "/drills", "/health", "/v1/status")),
+        *(("POST", path) for path in ("/session", "/ticket", "/undo", "/v3/kv/range")),
+    ],
+)
+def test_unknown_query_parameter_is_refused(browser: Browser, method: str, path: str) -> None:
+    answer = browser.ask(method, f"{path}?colour=blue", {} if method == "POST" else None)
+
+    assert (answer.status, "colour" in answer.document["error"]["message"]) == (400, True)
+
+
+def test_hints_name_the_cluster(daemon: Daemon, browser: Browser) -> None:
+    name = daemon.client.status()["cluster"]
+
+    refusal = Browser(browser.port).ask("GET", "/session").document["error"]
+
+    assert refusal["hint"] == f"conclave dashboard -c {name}"
+    assert browser.ask("GET", "/session").document["cluster"] == name
+
+
 def test_token_lets_in_once(daemon: Daemon) -> None:
     opened = daemon.client.call("dashboard")
     token = {"token": opened["url"].partition("#token=")[2]}

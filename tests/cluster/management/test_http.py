@@ -92,7 +92,90 @@ def test_invalid_request_gets_an_error_document(
     got, content = ask(daemon, method, target)
 
     assert got == status
-    assert set(json.loads(content)["error"]) == {"code", "message", "hint", "data"}
+    assert set(json.loads(content)["error"]) == {"code", "message", "hint", "hint_parts", "data"}
+
+
+def test_each_route_refuses_an_unknown_query_parameter(daemon: Daemon) -> None:
+    paths = json.loads(ask(daemon, "GET", "/v2/status")[1])["error"]["data"]["paths"]
+
+    for path in paths:
+        verb, body = ("POST", b'{"method": "ping"}') if path == "/v1/rpc" else ("GET", b"")
+        status, content = ask(daemon, verb, f"{path.format(name='n1')}?colour=blue", body)
+
+        assert (status, b"colour" in content) == (400, True), path
+
+
+def test_refusal_of_a_query_names_the_known_parameters(daemon: Daemon) -> None:
+    error = json.loads(ask(daemon, "GET", "/v1/events?folow=1")[1])["error"]
+
+    assert error["data"]["parameters"] == ["since", "follow", "status_ms"]
+    assert error["hint"] == "known parameters: since, follow, status_ms"
+
+
+@pytest.mark.parametrize("target", ["/health?strict=", "/v1/events?follow="])
+@pytest.mark.parametrize(
+    ("value", "is_valid"),
+    [*((each, True) for each in ("true", "false", "1", "0")), ("yes", False), ("2", False)],
+)
+def test_routes_read_booleans_alike(
+    daemon: Daemon, target: str, value: str, is_valid: bool
+) -> None:
+    with socket.socket(socket.AF_UNIX) as connection:
+        connection.settimeout(PATIENCE_S)
+        connection.connect(str(daemon.paths.socket))
+        connection.sendall(f"GET {target}{value} HTTP/1.1\r\nHost: x\r\n\r\n".encode())
+
+        assert connection.recv(4096).startswith(b"HTTP/1.1 400") != is_valid
+
+
+@pytest.mark.parametrize("value", ["", "100ms", "-1", "null", "nan", "inf"])
+def test_invalid_heartbeat_limit_is_refused(daemon: Daemon, value: str) -> None:
+    status, content = ask(daemon, "GET", f"/health?heartbeat_max_ms={value}")
+
+    assert (status, b"heartbeat_max_ms" in content) == (400, True)
+
+
+def test_null_params_are_no_params(daemon: Daemon) -> None:
+    assert rpc(daemon, b'{"method": "ping", "params": null}')[0] == 200
+
+
+ON_NODES = "kill start stop restart pause resume logs heal replace promote remove defrag"
+
+
+@pytest.mark.parametrize(
+    ("method", "params"),
+    [
+        *((method, {"nodes": ["n9"]}) for method in ON_NODES.split()),
+        ("wait", {"condition": "node n9=paused", "timeout_ms": 100}),
+        ("transfer", {"to": "n9"}),
+        ("partition", {"groups": [["n9"]]}),
+        ("link", {"ways": ["n1-n9"], "delay_ms": 1}),
+        ("heal", {"ways": ["n9:n1"]}),
+        ("slow", {"nodes": ["n9"], "fsync_ms": 1}),
+        ("failpoint", {"nodes": ["n9"], "point": "raft.before-save", "action": "panic"}),
+        ("resolve", {"selector": "n9"}),
+    ],
+)
+def test_unknown_node_has_one_code(daemon: Daemon, method: str, params: dict[str, Any]) -> None:
+    status, document = rpc(daemon, json.dumps({"method": method, "params": params}).encode())
+
+    assert (status, document["error"]["code"]) == (404, "no-such-node")
+
+
+@pytest.mark.parametrize("target", ["/v1/nodes/n9", "/v1/nodes/n9/log"])
+def test_unknown_node_in_a_path_has_the_same_code(daemon: Daemon, target: str) -> None:
+    status, content = ask(daemon, "GET", target)
+
+    assert (status, json.loads(content)["error"]["code"]) == (404, "no-such-node")
+
+
+def test_hint_of_an_error_names_the_cluster(daemon: Daemon) -> None:
+    name = daemon.client.status()["cluster"]
+
+    error = rpc(daemon, b'{"method": "heal", "params": {"faults": [99]}}')[1]["error"]
+
+    assert error["hint"] == f"conclave faults -c {name}"
+    assert error["hint_parts"][0]["cluster"] == name
 
 
 @pytest.mark.parametrize(

@@ -156,7 +156,9 @@ def test_hints_save_an_ephemeral_cluster_before_a_restart(
 
     for command in ("status", "up 1 --ephemeral --tls"):
         ran = home(*command.split())
-        assert "conclave snapshot save FILE, then conclave down" in ran.stdout + ran.stderr
+        assert (
+            "conclave snapshot save FILE -c default, then conclave down" in ran.stdout + ran.stderr
+        )
 
 
 @pytest.mark.first_in_ci

@@ -10,7 +10,8 @@ import msgspec
 from msgspec.structs import FieldInfo, fields
 
 from conclave.cluster import methods
-from conclave.cluster.management.http import STATUS_BY_EXIT, Envelope
+from conclave.cluster.management.boundary import http_status
+from conclave.cluster.management.http import Envelope
 from conclave.cluster.methods.method import Declaration
 from conclave.cluster.methods.table import METHODS, SECTIONS
 from conclave.cluster.model import (
@@ -48,6 +49,9 @@ curl --unix-socket "$CONCLAVE_SOCKET" http://conclave/v1/rpc \\
 
 The host name in the URL is ignored. Names that end in `_ms` are milliseconds. New versions only
 add routes, methods, parameters and keys.
+
+A boolean in a query is `true`, `false`, `1` or `0`. Each route refuses a query parameter that it
+does not know with status 400, and `data.parameters` lists the known ones.
 """
 ROUTES: Mapping[str, str] = {
     "/v1/status": "the cluster: [StatusDocument](#statusdocument)",
@@ -63,7 +67,8 @@ ROUTES: Mapping[str, str] = {
     "`?since_ms=N`: only those after `t_ms` N",
     "/v1/rpc": "runs a [method](#methods)",
     "/health": "[HealthDocument](#healthdocument), with status 200 while the cluster is healthy, "
-    "otherwise 503. `?heartbeat_max_ms=100` sets a limit on heartbeat latency",
+    "otherwise 503. `?heartbeat_max_ms=100` sets a limit on heartbeat latency. With "
+    "`?strict=true`, warnings count too",
     "/metrics": "Prometheus text",
     "/livez": "status 200 while the supervisor can start nodes, otherwise 503",
     "/readyz": "status 200 while the cluster is ready (healthy or degraded), otherwise 503",
@@ -162,6 +167,7 @@ An error is a document with the key `error`. A method's error also has `id`, and
 ```
 
 `code` is stable, `message` and `hint` are human-readable. The keys of `data` depend on the error.
+The commands in a hint name this cluster, so they can be pasted.
 `hint_parts` is the same hint as a list of texts and commands. Each command has the `method`, the
 `arguments`, the `options` and the `cluster` of its command line. The method `""` is the failed one.
 Commands print the same errors with `--json`. `not-running` and `unreachable` occur only there.
@@ -254,7 +260,7 @@ ENVELOPE = {
     "method": "The method name.",
     "id": "Echoed in the response. A string is also in the field `request` of the events that the "
     "method causes directly, up to 64 characters.",
-    "params": "The parameters.",
+    "params": "The parameters. `null` means none.",
     "login": "An etcd user and its password for this call. A connected cluster uses them. Other "
     "clusters use them for `kv.restore` and `snapshot.save`, and with `--engine etcd` for "
     "`compact` and the alarms.",
@@ -276,7 +282,7 @@ def codes(names: str) -> str:
 def error_rows(kind: type[errors.ClusterError]) -> Iterator[tuple[str, str, str]]:
     """The row of an error and of those that derive from it."""
     text = summary(kind) if kind is not errors.ClusterError else "An unexpected failure."
-    yield code(kind.code), str(STATUS_BY_EXIT.get(kind.exit_code, 500)), text
+    yield code(kind.code), str(http_status(kind)), text
     for each in kind.__subclasses__():
         if each.__module__ == errors.__name__:
             yield from error_rows(each)
