@@ -3,14 +3,14 @@
 import { make, write } from "./dom.js";
 import { clockSeconds } from "./format.js";
 
-export function makeContact() {
+export function makeContact(session) {
   const [title, text, command] = [make("strong"), make("span"), make("code")];
   const element = make("p.contact", { role: "alert", hidden: true }, title, " ", text, " ", command);
 
   function redraw(feed) {
     const { status, connected } = feed;
     const name = status?.cluster ?? "conclave";
-    const absence = connected || !feed.problem ? null : explain(feed);
+    const absence = connected || !feed.problem ? null : explain(feed, session);
     const word = connected ? status.health.state : (absence?.word ?? "connecting");
     const leader = connected ? `, ${status.leader ? `leader ${status.leader}` : "no leader"}` : "";
     const header = document.getElementById("connection");
@@ -24,16 +24,16 @@ export function makeContact() {
   return { element, redraw };
 }
 
-function explain({ status, actions, problem, ending, isGone, heardAt }) {
+function explain({ status, actions, problem, ending, isGone, heardAt }, session) {
   const cluster = status ? `Cluster ${status.cluster}` : "The cluster";
-  const start = actions?.start ?? "conclave up";
+  const start = actions?.start ?? session.command("up");
   if (!isGone) {
     const age = heardAt ? `Everything below is from ${clockSeconds(heardAt)}. ` : "";
-    return { word: problem, title: `No contact: ${problem}.`, text: `${age}To check the cluster, run:`, command: "conclave status" };
+    return { word: problem, title: `No contact: ${problem}.`, text: `${age}To check the cluster, run:`, command: session.command("status") };
   }
   if (ending?.reconnects) return { word: "reconnecting", title: `${cluster} is being connected again.` };
   if (!ending) {
-    const text = "If it runs, its dashboard was closed, and conclave dashboard opens it again. To start it, run:";
+    const text = `If it runs, its dashboard was closed, and ${session.command("dashboard")} opens it again. To start it, run:`;
     return { word: "stopped", title: `${cluster} seems to be stopped.`, text, command: start };
   }
   if (status.connection) {
@@ -41,6 +41,6 @@ function explain({ status, actions, problem, ending, isGone, heardAt }) {
     return { word: "stopped", title: `The observation of ${status.cluster} is stopped.`, text: "The etcd is unchanged. To observe it again, run:", command };
   }
   const title = `${cluster} is stopped${ending.reason ? `: ${ending.reason}` : ""}.`;
-  if (ending.wiped) return { word: "stopped", title, text: "Its data is deleted. To start a new cluster, run:", command: `${start} && ${start.replace(" up", " dashboard")}` };
+  if (ending.wiped) return { word: "stopped", title, text: "Its data is deleted. To start a new cluster, run:", command: `${start} && ${session.command("dashboard")}` };
   return { word: "stopped", title, text: "This page continues when you start it:", command: start };
 }

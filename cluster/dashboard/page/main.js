@@ -24,8 +24,8 @@ const NOTICES_MAX = 6;
 
 const main = document.querySelector("main");
 const place = document.getElementById("view");
-const contact = makeContact();
 const session = new Session();
+const contact = makeContact(session);
 const feed = new Feed(session);
 let close = () => {};
 let isLive = false;
@@ -76,6 +76,6 @@ if (await session.begin()) {
 } else {
   place.append(
     make("h2", {}, "This browser is not authorized"),
-    make("p", {}, "Open the address that this command prints: ", make("code", {}, "conclave dashboard")),
+    make("p", {}, "Open the address that this command prints: ", make("code", {}, session.refusal.hint ?? "")),
   );
 }

@@ -43,6 +43,13 @@ export class Session {
   #trusted = true;
   #secret = "";
   #bodyBytesMax = Infinity;
+  #cluster = "";
+  refusal = null; // the server's error, if this browser is not authorised
+
+  // A command line for this cluster. The name of a cluster needs no quotes.
+  command(words) {
+    return `conclave ${words} -c ${this.#cluster}`;
+  }
 
   // Whether this browser is authorised. Removes the token from the address.
   async begin() {
@@ -55,15 +62,17 @@ export class Session {
     return this.#accept(await fetch("/session", { method: "POST", body: JSON.stringify({ token }) }));
   }
 
-  // After a reload.
+  // After a reload. Without a key the server refuses, and its hint tells how to get one.
   async #return() {
-    return localStorage.getItem(KEY) !== null && this.#accept(await fetch("/session", { headers: this.#headers() }));
+    return this.#accept(await fetch("/session", { headers: this.#headers() }));
   }
 
   async #accept(answer) {
+    this.refusal = answer.ok ? null : errorIn(await answer.text());
     if (!answer.ok) return false;
-    const { key, secret, body_bytes_max } = await answer.json();
+    const { cluster, key, secret, body_bytes_max } = await answer.json();
     localStorage.setItem(KEY, key);
+    this.#cluster = cluster;
     this.#secret = secret;
     this.#bodyBytesMax = body_bytes_max;
     return true;
@@ -113,7 +122,7 @@ export class Session {
     const told = encoder.encode(`${location.port || 80}:${nonce}`);
     const digest = new Uint8Array(await crypto.subtle.sign("HMAC", secret, told));
     const own = [...digest].map((byte) => byte.toString(16).padStart(2, "0")).join("");
-    if (own !== proof) throw new Refused(401, { message: "this page belongs to another cluster", hint: "conclave dashboard" });
+    if (own !== proof) throw new Refused(401, { message: "this page belongs to another cluster", hint: this.command("dashboard") });
     this.#trusted = await this.#enter(this.#secret);
   }
 }

@@ -9,7 +9,7 @@ const PAGE = 100;
 const BAD = /lost|exited|failed|quarantined|corrupt|differs|refused|degraded|unavailable/;
 const GOOD = /elected|regained|serving|ready|healthy/;
 
-export function makeEvents() {
+export function makeEvents({ session }) {
   const list = make("ol.events", { reversed: true });
   const group = make("select", { "aria-label": "Event type" }, make("option", { "data-key": ALL }, ALL));
   const words = make("input", { type: "search", placeholder: "filter, for example n2", "aria-label": "Filter events" });
@@ -24,7 +24,7 @@ export function makeEvents() {
     const rows = wanted.slice(-shown).reverse();
     align(list, rows, (event) => `${event.seq}`, makeRow, () => {});
     const lacksSome = all.length > 0 && all.length < all.at(-1).seq;
-    write(total, `${count(rows.length)} of ${count(wanted.length)} shown${lacksSome ? "; conclave events has earlier ones" : ""}`);
+    write(total, `${count(rows.length)} of ${count(wanted.length)} shown${lacksSome ? `; ${session.command("events")} has earlier ones` : ""}`);
     more.hidden = wanted.length <= shown;
   }
 

@@ -24,7 +24,7 @@ export function makeFaults(context) {
 
   function redraw({ faults }) {
     const listed = faults.slice(0, LISTED_MAX).map((fault) => `${fault.target} ${fault.text}`).join(", ");
-    const more = faults.length > LISTED_MAX ? ` and ${count(faults.length - LISTED_MAX)} more, which conclave faults lists` : "";
+    const more = faults.length > LISTED_MAX ? ` and ${count(faults.length - LISTED_MAX)} more, which ${context.session.command("faults")} lists` : "";
     element.hidden = "heal" in context.feed.actions.refused;
     heal.disabled = !faults.length;
     text.dataset.health = faults.length ? "degraded" : "";

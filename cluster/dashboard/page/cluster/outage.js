@@ -4,14 +4,14 @@
 import { make, write } from "../dom.js";
 import { duration, milliseconds } from "../format.js";
 
-export function makeOutage() {
+export function makeOutage({ session }) {
   const [title, story] = [make("span.note"), make("span.story", { role: "status" })];
 
   function redraw({ last_outage: outage, uptime_ms, connection }) {
     const goesOn = outage && ((outage.of_cluster && outage.resumed_ms === null) || Object.values(outage.services).includes(null));
     const age = outage && duration(uptime_ms - outage.began_ms);
     write(title, !outage ? "" : goesOn ? `Outage for ${age}: ` : `Last outage, ${age} ago: `);
-    write(story, outage ? tell(outage) : connection ? "An external etcd. conclave history lists its leaders." : "No outage yet. Kill the leader to see the impact.");
+    write(story, outage ? tell(outage) : connection ? `An external etcd. ${session.command("history")} lists its leaders.` : "No outage yet. Kill the leader to see the impact.");
   }
 
   return { element: make("p.outage", {}, title, story), redraw };

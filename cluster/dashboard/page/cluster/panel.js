@@ -51,7 +51,7 @@ export function makePanel({ session }, name, onclose) {
     make("h2", {}, `Node ${name} `, make("button", { type: "button", onclick: onclose }, "Close")),
     facts,
     make("h3", {}, "End of the log"),
-    make("p.note", {}, "For earlier lines, run ", make("code", {}, `conclave logs ${name}`), "."),
+    make("p.note", {}, "For earlier lines, run ", make("code", {}, session.command(`logs ${name}`)), "."),
     live.element,
     make("details", {}, make("summary", {}, "Settings"), settings),
   );

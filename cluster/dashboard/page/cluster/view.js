@@ -22,8 +22,8 @@ export function open(place, context) {
   const headline = make("p.headline");
   const details = make("div");
   const legend = make("p.legend", {}, Object.entries(LEGEND).map(([kind, text]) => make("span", { "data-kind": kind }, text)));
-  const [ring, links, charts, events] = [makeRing(), makeLinks(context), makeCharts(context), makeEvents()];
-  const [health, causes, outage, faults] = [makeHealth(), makeCauses(), makeOutage(), makeFaults(context)];
+  const [ring, links, charts, events] = [makeRing(), makeLinks(context), makeCharts(context), makeEvents(context)];
+  const [health, causes, outage, faults] = [makeHealth(), makeCauses(), makeOutage(context), makeFaults(context)];
   const nodes = makeNodes(context, select);
   const services = makeServices(context);
   const story = section("story", "Events", events.element);

@@ -32,7 +32,7 @@ export function open(place, { session, notify }) {
     const { reports, older_reports } = await (await session.ask("/drills")).json();
     const options = reports.map((report) => make("option", { value: replayOf(report), selected: report.run === run }, `${dateAndClock(report.began)} ${report.name}`));
     choice.replaceChildren(make("option", { value: NO_CHOICE }, reports.length ? "choose a drill" : "no drill has run yet"), ...options);
-    if (older_reports) choice.append(make("option", { disabled: true }, olderText(older_reports)));
+    if (older_reports) choice.append(make("option", { disabled: true }, olderText(older_reports, session)));
   }
 
   offer().catch((error) => notify(error.message, true));

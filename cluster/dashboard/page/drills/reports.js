@@ -35,14 +35,14 @@ export function makeReports({ session, notify }) {
   }
 
   function redraw(reports, older) {
-    write(note, older ? olderText(older) : reports.length ? "" : "No drill has run on this cluster yet.");
+    write(note, older ? olderText(older, session) : reports.length ? "" : "No drill has run on this cluster yet.");
     align(body, reports, (report) => report.run, makeRow, () => {});
   }
 
   return { element, redraw };
 }
 
-export const olderText = (older) => `${older} older ${older === 1 ? "report is" : "reports are"} not shown: conclave drill reports`;
+export const olderText = (older, session) => `${older} older ${older === 1 ? "report is" : "reports are"} not shown: ${session.command("drill reports")}`;
 
 // The address of a recorded run in the view "Replay".
 export const replayOf = ({ run }) => `#/replay?${new URLSearchParams({ run })}`;

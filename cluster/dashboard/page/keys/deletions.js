@@ -8,7 +8,7 @@ import { shortName, toBase64 } from "./binary.js";
 
 const KEPT = 20;
 // The field of the restore's report that counts the key → why it was not restored.
-const OBSTACLES = {
+const REASONS = {
   expired: "its lease has expired",
   newer: "it was written again after the deletion",
   unchanged: "it has this value already",
@@ -46,8 +46,8 @@ export function makeDeletions({ session, notify }, keyspace, onWritten) {
       button.disabled = true;
       try {
         const report = await session.call("kv.restore", params);
-        const obstacle = OBSTACLES[Object.keys(OBSTACLES).find((field) => report[field])];
-        write(outcome, report.created ? `Restored ${shortName(key)}.` : `${shortName(key)} was not restored: ${obstacle ?? report.advice}`);
+        const reason = REASONS[Object.keys(REASONS).find((field) => report[field])];
+        write(outcome, report.created ? `Restored ${shortName(key)}.` : `${shortName(key)} was not restored: ${reason ?? report.advice}`);
       } catch (error) {
         write(outcome, `${shortName(key)} was not restored: ${reasonOf(error)}`);
         button.disabled = false;

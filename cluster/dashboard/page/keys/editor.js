@@ -11,7 +11,7 @@ import { SHOWN_MAX } from "./value.js";
 
 const CONFLICT = "Conflict: another client has changed the key. Nothing was written.";
 
-export function makeEditor({ notify }, keyspace, remove, onWritten) {
+export function makeEditor({ session, notify }, keyspace, remove, onWritten) {
   const area = make("textarea", { rows: 6, "aria-label": "New value", onfocus: () => (isDeleting = false) });
   const [note, problem] = [make("p.note"), make("p.problem", { role: "alert" })];
   const button = (text, onclick) => make("button", { type: "button", onclick }, text);
@@ -20,7 +20,7 @@ export function makeEditor({ notify }, keyspace, remove, onWritten) {
   const load = button("Load the new value", () => (rebase(), redraw()));
   const overwrite = button("Overwrite it", () => put(latest));
   const element = make("div.editor", { hidden: true }, area, make("p.filter", {}, save, erase, load, overwrite), problem, note);
-  let [key, mayWrite, isAllowed, isBusy, obstacle] = [null, false, false, false, ""];
+  let [key, mayWrite, isAllowed, isBusy, limitation] = [null, false, false, false, ""];
   let isDeleting = false; // the user has chosen "Delete", and has not returned to the text
   let base, latest; // null = the key does not exist; undefined = it was not read yet
 
@@ -28,9 +28,9 @@ export function makeEditor({ notify }, keyspace, remove, onWritten) {
     base = latest;
     const text = base ? asText(base.value) : "";
     area.value = text?.length <= SHOWN_MAX ? text : "";
-    if (text === null) obstacle = "is binary";
-    else if (text.length > SHOWN_MAX) obstacle = `has more than ${count(SHOWN_MAX)} characters`;
-    else obstacle = area.value === text ? "" : "has line ends that a browser would change";
+    if (text === null) limitation = "is binary";
+    else if (text.length > SHOWN_MAX) limitation = `has more than ${count(SHOWN_MAX)} characters`;
+    else limitation = area.value === text ? "" : "has line ends that a browser would change";
     write(problem, "");
   }
 
@@ -38,12 +38,12 @@ export function makeEditor({ notify }, keyspace, remove, onWritten) {
     element.hidden = latest === undefined || !(isAllowed || (mayWrite && !latest));
     if (element.hidden) return;
     const isOld = (base?.modified ?? 0) !== (latest?.modified ?? 0);
-    area.hidden = Boolean(obstacle);
+    area.hidden = Boolean(limitation);
     save.disabled = overwrite.disabled = !isAllowed || isBusy || area.hidden;
     erase.disabled = !latest;
     load.hidden = overwrite.hidden = !isOld;
     if (isOld) write(note, `The key was ${latest ? `changed at revision ${count(latest.modified)}` : "deleted"} after you began to edit it.`);
-    else if (obstacle) write(note, `This value ${obstacle}, so only conclave kv put can change it.`);
+    else if (limitation) write(note, `This value ${limitation}, so only ${session.command("kv put")} can change it.`);
     else write(note, isAllowed ? "" : "To create the key, check “Allow changes”.");
   }
 
@@ -78,7 +78,7 @@ export function makeEditor({ notify }, keyspace, remove, onWritten) {
     },
     // The key's present record. Without a draft, a deletion or a creation is no conflict.
     follow(record) {
-      const hasDraft = base !== undefined && !obstacle && fromText(area.value) !== (base?.value ?? "");
+      const hasDraft = base !== undefined && !limitation && fromText(area.value) !== (base?.value ?? "");
       const isEditing = hasDraft || (isAllowed && !isDeleting && base && record);
       latest = record;
       if (!isEditing) rebase();
