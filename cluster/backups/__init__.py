@@ -1,14 +1,17 @@
-"""Snapshot files. The command line, the management socket and drills all use these rules.
+"""Snapshot files and scheduled backups: saves, lists and verifies them, and builds a past state.
 
-save      `newest` chooses the member, `files` writes, and `lineage` tells what must be kept
-status    `read` checks all pages
-restore   `restore` copies and checks the file, and warns. `stores` then replaces the data.
-schedule  `scheduled` takes one backup, `retention` tells which ones go, and `record` remembers it
-          `rights` tells beforehand whether an etcd user may take them
-          `recording` runs the recorder of the `changes` between them
-          `recording_end` tells `lineage` where those have led
-the end   `shortfall` knows the writes that the backups lack, and `wipe` keeps their only copy
-a repair  `before_compaction` keeps the history on this machine
-ls        `shelf` reads the files and their `label`s; `catalogue` lists them
-a moment  `histories` chooses one exact state, and `state` builds its snapshot
+commands       the handlers of `snapshot.save`, `status`, `list`, `verify` and `flush`
+jobs           the functions that a worker or the caller runs
+archive        reads the backups in one destination; `label` describes each snapshot
+catalogue      lists them, and names the newest in hints
+state          builds the snapshot of one moment
+lineage        tells whether a new snapshot supersedes an old one
+record         what a cluster remembers about its backups
+shortfall      the writes that the backups lack; `wipe` keeps their only copy
+snapshots/     saves and checks one snapshot file
+schedule/      takes the scheduled backups, and deletes the old ones
+changes/       records the changes between two backups, and replays them
+histories/     chooses the one exact state that a request means
+destination/   a directory or S3, and encryption
+verification/  proves that the backups can be restored
 """

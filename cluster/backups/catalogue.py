@@ -7,19 +7,15 @@ Their `data` is the cluster's data directory, by default the one that its name l
 
 from __future__ import annotations
 
-import os
-import re
-from collections.abc import Collection, Iterator
-from contextlib import contextmanager, suppress
+from collections.abc import Collection
+from contextlib import suppress
 from datetime import UTC, datetime
-from errno import ENOENT
 from operator import itemgetter
 from pathlib import Path
-from shlex import quote
 from threading import Thread
 from typing import Final, NamedTuple
 
-from conclave.cluster.backups.destination.interface import destination_at
+from conclave.cluster.backups.archive import Archive, archive_at, of_one_cluster, reading_backups
 from conclave.cluster.backups.histories.choice import Asked, Holdings, Plan, choose
 from conclave.cluster.backups.histories.periods import periods_of
 from conclave.cluster.backups.histories.survey import histories_in
@@ -32,13 +28,17 @@ from conclave.cluster.backups.record import (
     remembered_directory,
     writer_id,
 )
-from conclave.cluster.backups.shelf import Shelf
 from conclave.cluster.backups.shortfall import known_shortfall
 from conclave.cluster.directories.known_clusters import describe
-from conclave.cluster.model.backup import LATEST, ListedSnapshot, SnapshotList, SnapshotRow, is_s3
-from conclave.cluster.model.errors import BadRequest, ClusterError, NotExact, options_of
-from conclave.cluster.model.recovery import RecoveryPlan
-from conclave.cluster.resources.aside import restore_command
+from conclave.cluster.model.backup import (
+    LATEST,
+    Candidate,
+    ListedSnapshot,
+    SnapshotList,
+    SnapshotRow,
+)
+from conclave.cluster.model.errors import BadRequest, ClusterError, NotExact
+from conclave.cluster.model.hints import Command, Hint, command, either
 from conclave.cluster.settings.config import load
 from conclave.cluster.stores.contents.survivor import NewestBackup
 from conclave.cluster.times.lookup import time_text
@@ -48,16 +48,9 @@ DAMAGED: Final = "damaged or changed"
 EARLIER_HISTORY: Final = "from before a restore or a recovery"
 EARLIER_CLUSTER: Final = "from before a wipe, or of another data directory"
 OTHER_HOME: Final = "of another machine or user"
-WITHOUT_DIRECTORY: Final = (
-    "conclave snapshot ls DIR, or add --backup-every 1h --backup-to DIR to up or connect"
-)
-NAMED_HINT: Final = (
-    "name the directory of --backup-to, whose files have their own names, or a snapshot"
-)
-S3_HINT: Final = "check the bucket, AWS_ENDPOINT_URL, AWS_REGION and the credentials"
-PLACEHOLDER: Final = r"(snapshot restore|--from-snapshot) FILE\b"
-OTHER_FILE: Final = r"snapshot save FILE|another backup"
-"""In such a hint, FILE is a new snapshot, or one that the user has to choose."""
+ADD_SCHEDULE: Final = "add --backup-every 1h --backup-to DIR to up or connect"
+WITHOUT_DIRECTORY: Final = either(command("snapshot.ls", "DIR"), ADD_SCHEDULE)
+PLACEHOLDER: Final = "FILE"
 HINT_S: Final = 2.0
 UNITS: Final = (("day", 86_400), ("hour", 3_600), ("minute", 60))
 
@@ -72,84 +65,26 @@ def listing(cluster: str, directory: str | None = None, data: Path | None = None
     if not (place := directory or directory_of(cluster, data)):
         return {"snapshots": [], "periods": [], "directory": "", "verified": None}
     return listed_on(
-        shelf_at(place, data, is_named=bool(directory)), cluster, data, is_named=bool(directory)
+        archive_at(place, data, is_named=bool(directory)), cluster, data, is_named=bool(directory)
     )
 
 
-def shelf_at(location: str, data: Path, *, is_named: bool) -> Shelf:
-    """The backups at a location that the user has named, or else in a cluster's own directory.
-
-    Raises:
-        BadRequest: it cannot be read.
-    """
-    destination = destination_at(location)
-    with reading_backups(location):
-        shelf = Shelf(destination, damaged_paths(data, destination.location))
-        # The first backup creates the directory.
-        if not shelf.exists and (is_named or read_record(data).about(location).newest):
-            raise OSError(ENOENT, os.strerror(ENOENT))
-    return shelf
-
-
-@contextmanager
-def reading_backups(location: str) -> Iterator[None]:
-    """Explain an `OSError` of a block that reads a destination."""
-    try:
-        yield
-    except OSError as error:
-        hint = S3_HINT if is_s3(location) else "check the path, and that its disk is mounted"
-        text = f"cannot read the backups in {location}: {error.strerror}"
-        raise BadRequest(text, hint=hint) from error
-
-
-def listed_on(shelf: Shelf, cluster: str, data: Path, *, is_named: bool) -> SnapshotList:
+def listed_on(archive: Archive, cluster: str, data: Path, *, is_named: bool) -> SnapshotList:
     """As `listing`."""
-    found = [each for each in shelf.backups if is_named or each.label.cluster == cluster]
+    found = [each for each in archive.backups if is_named or each.label.cluster == cluster]
     home = home_id()
     names = {each.label.cluster for each in found if each.label.home == home}
     places = {name: data if name == cluster else describe(name).directory for name in names}
     writers = {writer_id(each, read_record(each)) for each in (data, *places.values())}
-    return _document(shelf, found, data, writers, home)
-
-
-def of_one_cluster(shelf: Shelf, cluster: str, *, is_named: bool) -> list[Backup]:
-    """The backups of a cluster, from whichever machine. In a directory that the user has named,
-    the only cluster may have another name.
-
-    Raises:
-        BadRequest: there are none, or they are of several other clusters.
-    """
-    location, names = shelf.destination.location, {each.label.cluster for each in shelf.backups}
-    if cluster in names:
-        return [each for each in shelf.backups if each.label.cluster == cluster]
-    if not is_named:
-        raise NotExact(
-            f"cluster {cluster!r} has no intact backup in {location}",
-            hint=f"conclave status -c {cluster}  # the first backup may be under way, or the disk "
-            "is not mounted",
-            data={"cause": "it has no snapshot", "candidates": []},
-        )
-    if not names and shelf.recordings():
-        hint = f"put their snapshots back, then conclave snapshot verify {quote(location)}"
-        data = {"cause": "it has only changes", "candidates": []}
-        raise NotExact(f"there is no snapshot in {location}", hint=hint, data=data)
-    if not names:
-        raise BadRequest(f"there are no scheduled backups in {location}", hint=NAMED_HINT)
-    if len(names) > 1:
-        raise BadRequest(
-            f"{location} has the backups of several clusters: {', '.join(sorted(names))}",
-            hint="give the cluster one of these names with -c, or export the state of one: "
-            f"conclave snapshot save FILE --from {quote(location)} -c NAME",
-        )
-    return shelf.backups
+    return _document(archive, found, data, writers, home)
 
 
 def _document(
-    shelf: Shelf, found: list[Backup], data: Path, writers: Collection[str], home: str
+    archive: Archive, found: list[Backup], data: Path, writers: Collection[str], home: str
 ) -> SnapshotList:
     """`writers` and `home` are those whose backups count as the user's present ones."""
     histories = {each.label.writer: each.label.history for each in found}
-    location = shelf.destination.location
+    location = archive.destination.location
 
     def kept(backup: Backup) -> str:
         label = backup.label
@@ -165,7 +100,7 @@ def _document(
 
     with reading_backups(location):
         damaged = {path.removeprefix(f"{location}/") for path in damaged_paths(data, location)}
-        periods = [e for each in histories_in(shelf, found) for e in periods_of(each, damaged)]
+        periods = [e for each in histories_in(archive, found) for e in periods_of(each, damaged)]
     return {
         "snapshots": [*map(row, found)],
         "periods": periods,
@@ -210,25 +145,31 @@ def is_own(backup: Backup, data: Path) -> bool:
     return backup.label.writer == writer_id(data, read_record(data))
 
 
-def name_backup(hint: str, cluster: str, data: Path | None = None) -> str:
-    """Put the cluster's backups into a hint that restores from FILE, and add their age."""
-    named, age = _named(hint, cluster, data)
-    return f"{named}  # {age}" if age else hint
+def name_backup(hint: Hint, cluster: str, data: Path | None = None) -> Hint:
+    """Put the cluster's backups into a hint that restores from FILE, and add their age.
+
+    The hint stays if no backup has keys, or none was found. It also stays if it saves FILE first.
+    """
+    saves_file = any(each.method == "snapshot.save" for each in hint.commands)
+    if saves_file or not any(map(_reads_placeholder, hint.commands)):
+        return hint
+    if (latest := _latest(cluster, data)) is None:
+        return hint
+    return Hint(hint.replacing(latest.put_into), f"  # {latest.age}")
 
 
-def name_backup_in(plan: RecoveryPlan, cluster: str, data: Path | None = None) -> None:
-    """As `name_backup`, for a plan. Scripts run its commands, so the age is a warning."""
-    for index, command in enumerate(plan["instead"]):
-        plan["instead"][index], age = _named(command, cluster, data)
-        if age:
-            plan["warnings"].insert(0, age)
+def _reads_placeholder(each: Command) -> bool:
+    if each.method == "snapshot.restore":
+        return each.arguments == (PLACEHOLDER,)
+    return each.method == "up" and ("from-snapshot", PLACEHOLDER) in each.options
 
 
 def newest_backup(cluster: str, data: Path) -> NewestBackup | None:
     """The newest state in the scheduled backups; None = there is none, or it was not found."""
     if (latest := _latest(cluster, data)) is None:
         return None
-    return NewestBackup(latest.plan.revision, _naming(restore_command("FILE", cluster), latest))
+    restore = command("snapshot.restore", PLACEHOLDER).replacing(latest.put_into)
+    return NewestBackup(latest.plan.revision, restore, latest.age)
 
 
 class _Latest(NamedTuple):
@@ -236,19 +177,41 @@ class _Latest(NamedTuple):
 
     directory: str
     plan: Plan
-    options: str
-    """They choose it, because the newest state is refused."""
+    candidate: Candidate | None = None
+    """Its options choose the state, because the newest one is refused."""
+
+    @property
+    def age(self) -> str:
+        return age_text(time_text(self.plan.span.changed_ms / 1e3))
+
+    def put_into(self, each: Command) -> Command:
+        """The command with this state in the place of FILE."""
+        if not _reads_placeholder(each):
+            return each
+        choice: list[tuple[str, str | None]] = []
+        if self.candidate:
+            if self.candidate["history"]:
+                choice.append(("history", self.candidate["history"]))
+            choice.append(("rev", str(self.candidate["revision"])))
+        if self.plan.span.snapshot.file_sha256:
+            choice.append(("identity", "KEY"))
+        if each.method == "snapshot.restore":
+            return each._replace(arguments=(LATEST,), options=(*choice, *each.options))
+        options = list(each.options)
+        index = options.index(("from-snapshot", PLACEHOLDER))
+        options[index : index + 1] = [("from-snapshot", self.directory), *choice]
+        return each._replace(options=tuple(options))
 
 
 def _latest(cluster: str, data: Path | None) -> _Latest | None:
     """None = no backup has keys, or their disk does not respond within `HINT_S`."""
     results: list[_Latest] = []
 
-    def look() -> None:
+    def read() -> None:
         with suppress(ClusterError, OSError):
             results.append(_read_latest(cluster, data or describe(cluster).directory))
 
-    thread = Thread(target=look, daemon=True)
+    thread = Thread(target=read, daemon=True)
     thread.start()
     thread.join(HINT_S)
     return next((each for each in results if each.plan.revision > 1), None)
@@ -258,35 +221,20 @@ def _read_latest(cluster: str, data: Path) -> _Latest:
     """It reads only names. Among several histories, the user has to choose."""
     if not (location := directory_of(cluster, data)):
         raise BadRequest("there are no scheduled backups")
-    known, shelf = (
+    known, archive = (
         known_shortfall(cluster, data, location),
-        shelf_at(location, data, is_named=False),
+        archive_at(location, data, is_named=False),
     )
-    histories = histories_in(shelf, of_one_cluster(shelf, cluster, is_named=False))
+    histories = histories_in(archive, of_one_cluster(archive, cluster, is_named=False))
     holdings, asked = Holdings(location, [(each,) for each in histories], known), asked_by(data)
     try:
-        return _Latest(location, choose(holdings, asked), "")
+        return _Latest(location, choose(holdings, asked))
     except NotExact as error:
         if not (candidates := error.data["candidates"]):
             raise
     last = max(candidates, key=itemgetter("revision"))
     plan = choose(holdings, asked._replace(revision=last["revision"], history=last["history"]))
-    return _Latest(location, plan, f" {options_of(last)}" if len(candidates) == 1 else "")
-
-
-def _named(hint: str, cluster: str, data: Path | None) -> tuple[str, str]:
-    """The hint stays if no backup has keys, or none was found."""
-    if not re.search(PLACEHOLDER, hint) or re.search(OTHER_FILE, hint):
-        return hint, ""
-    if (latest := _latest(cluster, data)) is None:
-        return hint, ""
-    return _naming(hint, latest), age_text(time_text(latest.plan.span.changed_ms / 1e3))
-
-
-def _naming(hint: str, latest: _Latest) -> str:
-    options = latest.options + (" --identity KEY" if latest.plan.span.snapshot.file_sha256 else "")
-    sources = {"snapshot restore": LATEST, "--from-snapshot": quote(latest.directory)}
-    return re.sub(PLACEHOLDER, lambda words: f"{words[1]} {sources[words[1]]}{options}", hint)
+    return _Latest(location, plan, last if len(candidates) == 1 else None)
 
 
 def age_text(time: str) -> str:

@@ -27,6 +27,7 @@ from conclave.cluster.model.backup import (
     check_verified,
 )
 from conclave.cluster.model.errors import Degraded
+from conclave.cluster.model.hints import command
 from conclave.cluster.operations.turns import Turns
 from conclave.cluster.operations.worker import Worker
 
@@ -62,7 +63,7 @@ class SnapshotCommands:
         if not saved["quorum"]:
             raise Degraded(
                 f"{params.path} was saved without a quorum, so it may lack acknowledged writes",
-                hint="conclave health",
+                hint=command("health"),
                 data=dict(saved),
             )
         return saved

@@ -24,6 +24,7 @@ from conclave.cluster.model.backup import (
     SnapshotStatus,
     Verification,
 )
+from conclave.cluster.model.errors import ClusterError
 from conclave.cluster.operations.access import Access
 
 if TYPE_CHECKING:
@@ -37,6 +38,7 @@ if TYPE_CHECKING:
 
 NICENESS: Final = 5
 """Of backups and verifications. The nodes come first, but a busy machine must not starve them."""
+FUTURE_REVISION: Final = 2**62
 
 
 class Held(NamedTuple):
@@ -124,7 +126,7 @@ def verify_backups(
 
 def probe_destination(location: str) -> None:
     """Raise `BadRequest` if an object store refuses a list. Not if it is only away."""
-    from conclave.cluster.backups.catalogue import reading_backups
+    from conclave.cluster.backups.archive import reading_backups
     from conclave.cluster.backups.destination.interface import destination_at
 
     with reading_backups(location):
@@ -181,10 +183,20 @@ def digest_of(path: Path) -> str:
 
 
 def lacks_root(access: Access) -> bool:
-    """Whether etcd would refuse a snapshot to the user."""
-    from conclave.cluster.backups.snapshots import rights
+    """Whether etcd denies maintenance to the user of a token or a login. False if it is unknown.
 
-    return rights.lacks_root(access)
+    HashKV needs the same role as a snapshot, and is not in the log. For a future revision, it reads
+    no keys. Source: etcd server/etcdserver/api/v3rpc/maintenance.go.
+    """
+    from conclave.cluster.client.etcd_access import serving_endpoints
+    from conclave.node.client.etcd_client import ClientError
+
+    try:
+        with access.as_owner(serving_endpoints(access.running)) as client:
+            client.hash_kv(FUTURE_REVISION)
+    except (ClientError, ClusterError) as error:
+        return str(error).endswith("permission denied")
+    return False
 
 
 def list_backups(access: Access, params: api.ListSnapshots) -> SnapshotList:

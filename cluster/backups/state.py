@@ -18,18 +18,17 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from conclave.cluster.backups import catalogue, lineage
+from conclave.cluster.backups.archive import archive_at, of_one_cluster, reading_backups, unpacked
 from conclave.cluster.backups.changes.layout import FOLDER
 from conclave.cluster.backups.changes.replay import REPLAYING, Doubt, Replay, Until
 from conclave.cluster.backups.destination.encryption import Identity
 from conclave.cluster.backups.destination.interface import destination_at
 from conclave.cluster.backups.histories.choice import Asked, Holdings, Plan
-from conclave.cluster.backups.histories.history import ms_of
+from conclave.cluster.backups.histories.history import has_outlasted, ms_of
 from conclave.cluster.backups.histories.reader import NEAREST_WHOLE, Reader, facts_of
-from conclave.cluster.backups.histories.succession import has_outlasted
 from conclave.cluster.backups.label import SUFFIXES
-from conclave.cluster.backups.shelf import unpacked
 from conclave.cluster.backups.shortfall import known_shortfall
-from conclave.cluster.backups.snapshots.read import check_checksum, opened, reading
+from conclave.cluster.backups.snapshots.read import STATUS_OF_STDIN, check_checksum, opened, reading
 from conclave.cluster.directories.known_clusters import describe
 from conclave.cluster.directories.space import stopping_at_reserve
 from conclave.cluster.host.refusal import FULL
@@ -136,8 +135,8 @@ def reader_of(
     data, is_named = data or describe(cluster).directory, wanted.source != LATEST
     location = _location(wanted.source, cluster, data)
     known = known_shortfall(cluster, data, location)  # first, so that the list has what it names
-    shelf = catalogue.shelf_at(location, data, is_named=is_named)
-    backups = catalogue.of_one_cluster(shelf, cluster, is_named=is_named)
+    archive = archive_at(location, data, is_named=is_named)
+    backups = of_one_cluster(archive, cluster, is_named=is_named)
     asked = Asked() if is_named else catalogue.asked_by(data)
     asked = asked._replace(revision=wanted.revision, history=wanted.history)
     if present:
@@ -146,7 +145,7 @@ def reader_of(
             raise BadRequest(text, hint="to read them, add --from latest")
         asked = asked._replace(history=own[-1].label.history_id)
     with fetching(location, directory):
-        return Reader(shelf, backups, known, Identity(wanted.identity), directory), asked
+        return Reader(archive, backups, known, Identity(wanted.identity), directory), asked
 
 
 def _of_backups(reader: Reader, asked: Asked, keys_only: bool) -> State:
@@ -191,7 +190,7 @@ def _location(source: str, cluster: str, data: Path) -> str:
 @contextmanager
 def fetching(location: str, directory: Path) -> Iterator[None]:
     """Explain an `OSError` of a block that reads backups into temporary files in a directory."""
-    with catalogue.reading_backups(location):
+    with reading_backups(location):
         try:
             with stopping_at_reserve("the restored state", directory, REPLAYING):
                 yield
@@ -206,7 +205,7 @@ def _is_file(source: str) -> bool:
     if not is_s3(source):
         return not os.path.isdir(source)
     folder, _, name = source.rpartition("/")
-    with catalogue.reading_backups(source), suppress(FileNotFoundError):
+    with reading_backups(source), suppress(FileNotFoundError):
         if name and is_s3(folder):
             with destination_at(folder).opened(name) as file:
                 return bool(
@@ -226,7 +225,7 @@ def _of_file(wanted: Wanted, directory: Path) -> State:
     folder, _, name = path.rpartition("/")
     with (
         fetching(path, directory) if is_s3(path) else nullcontext(),
-        reading(Path(path), "conclave snapshot status -"),
+        reading(Path(path), STATUS_OF_STDIN),
         destination_at(folder).opened(name) if is_s3(path) else opened(Path(path)) as file,
     ):
         is_encrypted = file.peek(len(AGE)).startswith(AGE)  # type: ignore[attr-defined]

@@ -6,9 +6,9 @@ from __future__ import annotations
 from contextlib import suppress
 from pathlib import Path
 
+from conclave.cluster.backups.archive import Archive
 from conclave.cluster.backups.destination.interface import destination_at
 from conclave.cluster.backups.record import damaged_paths
-from conclave.cluster.backups.shelf import Shelf
 from conclave.cluster.backups.shortfall import (
     EMPTY,
     Shortfall,
@@ -60,8 +60,8 @@ def _check(cluster: str, known: Shortfall, saved: int, *, is_running: bool) -> N
 def _revision_in(location: str, data: Path, writer: str) -> int:
     """The records stand for a destination that cannot be read, as without the credentials."""
     with suppress(ClusterError, OSError):
-        shelf = Shelf(destination_at(location), damaged_paths(data, location))
-        own = [each for each in shelf.backups if each.label.writer == writer]
+        archive = Archive(destination_at(location), damaged_paths(data, location))
+        own = [each for each in archive.backups if each.label.writer == writer]
         present = [each for each in own if each.label.history == own[-1].label.history]
-        return max((shelf.reach(e, intact=True) for e in present if not e.is_damaged), default=0)
+        return max((archive.reach(e, intact=True) for e in present if not e.is_damaged), default=0)
     return saved_revision(data, location)

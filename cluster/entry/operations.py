@@ -13,18 +13,22 @@ from __future__ import annotations
 import os
 import time
 import warnings
-from collections.abc import Callable, Sequence
-from contextlib import ExitStack, suppress
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
 from pathlib import Path
-from typing import IO, TYPE_CHECKING, Any, Self, cast
+from typing import IO, TYPE_CHECKING, Any, Self
 
-import msgspec
 from msgspec.structs import replace
 
 from conclave.cluster.client.client import ClusterClient
-from conclave.cluster.methods.data import FromSource, ReadKeys, RestoreKeys, RestoreSnapshot
-from conclave.cluster.methods.method import Params
+from conclave.cluster.methods.data import (
+    FindRevision,
+    FromSource,
+    ReadKeys,
+    RestoreKeys,
+    RestoreSnapshot,
+)
 from conclave.cluster.model.backup import RestoredSnapshot
 from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.model.errors import (
@@ -34,13 +38,12 @@ from conclave.cluster.model.errors import (
     NotExact,
     NotRunning,
     OutcomeUnknown,
-    Outdated,
     Unreachable,
 )
+from conclave.cluster.model.hints import Hint, again, command, then
 from conclave.cluster.model.recovery import Recovery
-from conclave.cluster.model.restored_keys import RestoredKeys, RevisionAt
+from conclave.cluster.model.restored_keys import RestoredKeys
 from conclave.cluster.operations.access import Access
-from conclave.wording import command_for
 
 if TYPE_CHECKING:
     from conclave.cluster.backups.state import State
@@ -88,26 +91,30 @@ class Operations:
         self, params: RestoreSnapshot, stream: IO[bytes] | None = None
     ) -> RestoredSnapshot:
         """Replace the data of all nodes. `stream` has the snapshot instead of `params.path`."""
+        from conclave.cluster.backups.snapshots.read import restore_from_stdin
         from conclave.cluster.backups.state import Wanted, build
 
         began_s, cluster = time.monotonic(), self._find()
-        status = cluster if isinstance(cluster, dict) else None
-        command = f"conclave snapshot restore - {params.options()} -c {self._client.name}"
+        from_stdin = restore_from_stdin(params)  # also refuses contradictory options
         wanted = Wanted.of(params.path, params)
-        state = None
-        if not stream and wanted.needs_building:
+        if stream is None and wanted.needs_building:
             built, state = self._state(cluster, partial(build, wanted))
-            path = _printable(state.facts["path"])
-            params = replace(params, copy=built, path=path, at=None, revision=None, history=None)
-        elif copy := self._copy_for(cluster, stream or params.path, command):
-            params = replace(params, copy=copy, path="stdin" if stream else _printable(params.path))
-        if not isinstance(cluster, dict) and (done := cluster.restore(params)):
-            done["ms"] = round((time.monotonic() - began_s) * 1e3, 3)
-        else:
-            done = cast("RestoredSnapshot", self._call("snapshot.restore", params, status))
-        if state is None:
-            return done
-        return {**done, "backup": state.facts, "warnings": [*state.warnings, *done["warnings"]]}
+            done = self._restore(cluster, _of_copy(params, built, state.facts["path"]), began_s)
+            # The job has seen only a file. This process knows which state of the backups it is.
+            return {**done, "backup": state.facts, "warnings": [*state.warnings, *done["warnings"]]}
+        if copy := self._copy_for(cluster, stream or params.path, from_stdin):
+            name = "stdin" if stream else params.path
+            return self._restore(cluster, _of_copy(params, copy, name), began_s)
+        return self._restore(cluster, params, began_s)
+
+    def _restore(
+        self, cluster: StatusDocument | Stopped, params: RestoreSnapshot, began_s: float
+    ) -> RestoredSnapshot:
+        if isinstance(cluster, dict):
+            return self._client.send(params)
+        if (done := cluster.restore(params)) is None:  # an earlier operation has started it
+            return self._client.send(params)
+        return {**done, "ms": round((time.monotonic() - began_s) * 1e3, 3)}
 
     def restore_keys(self, params: RestoreKeys) -> RestoredKeys:
         """Write keys again as they were."""
@@ -117,7 +124,7 @@ class Operations:
         if (source := params.snapshot) and not is_read_there:
             from conclave.cluster.keys import backup_choice
 
-            command = "conclave kv restore KEY --from - --dry-run"
+            from_stdin = command("kv.restore", "KEY", from_="-", dry_run=True)
             if wanted := backup_choice.wanted_by(params):
                 built, state = self._state(
                     status, partial(backup_choice.named_build, params, wanted)
@@ -129,18 +136,18 @@ class Operations:
                     revision=state.facts["revision"],
                     history=state.facts["history"],
                 )
-            elif copy := self._copy_for(status, source, command):
+            elif copy := self._copy_for(status, source, from_stdin):
                 params = replace(params, copy=copy, snapshot=_printable(source))
         if (tmpdir := os.environ.get("TMPDIR")) and self._can_read(os.path.abspath(tmpdir)):
             params = replace(params, tmpdir=os.path.abspath(tmpdir))
         try:
-            done = cast("RestoredKeys", self._call("kv.restore", params, status))
+            done = self._client.send(params)
         except NotRunning as error:
             if params.dry_run:
                 raise
             raise OutcomeUnknown(
                 "the supervisor has exited during the restore, and may have written some keys",
-                hint=f"{command_for(self._client.name, 'up')}, then run the command again",
+                hint=then(command("up"), again()),
             ) from error
         if state is not None:
             done["snapshot"] = backup_choice.source_name(state)
@@ -158,7 +165,7 @@ class Operations:
         at, name = None, self._client.name
         if source.at is not None and source.snapshot is None and access.status:
             try:
-                at = cast("RevisionAt", self._client.call("kv.revision", at=source.at))
+                at = self._client.send(FindRevision(at=source.at))
             except NotExact:
                 if not directory_of(name, access.data):
                     raise  # else the backups may have the time
@@ -185,22 +192,21 @@ class Operations:
         """Have the recorded changes saved, before this process reads the backups. `times` is as in
         `FlushChanges`."""
         with suppress(ClusterError):  # a note in its data directory tells what they lack
-            self._client.call("snapshot.flush", times=times)
+            self._client.snapshot_flush(times=times)
 
     def directory(self) -> Path:
         """A temporary directory in which the worker can write for this process."""
-        from conclave.cluster.entry.handover import shared_directory
-
-        return self._files.enter_context(shared_directory(Path(self._client.status()["directory"])))
+        data = Path(self._client.status()["directory"])
+        return self._files.enter_context(_shared_directory(data))
 
     def _find(self) -> StatusDocument | Stopped:
         """The status of the cluster, or its data if it is stopped. May raise `NoCluster`."""
         try:
-            return self._look()
+            return self._find_once()
         except Held:  # the supervisor of an interrupted command may have been starting
-            return self._look()
+            return self._find_once()
 
-    def _look(self) -> StatusDocument | Stopped:
+    def _find_once(self) -> StatusDocument | Stopped:
         try:
             return self._client.status()
         except Unreachable:
@@ -209,34 +215,23 @@ class Operations:
             from conclave.cluster.entry.stopped import Stopped, stopped_site
 
             if (site := stopped_site(self._client.name)) is None:
-                raise NoCluster(error.message, hint=error.hint, data=error.data) from None
+                raise NoCluster(error.message, hint=error.advice, data=error.data) from None
             return Stopped(site, self._client, self._conclave)
-
-    def _call(self, method: str, params: Params, status: StatusDocument | None) -> object:
-        try:
-            return self._client.call(method, **msgspec.structs.asdict(params))
-        except Outdated as error:
-            from conclave.cluster.stores.contents.rescue import hint_before_restart
-
-            error.hint = (status and hint_before_restart(status)) or error.hint
-            raise
 
     def _state(
         self, cluster: StatusDocument | Stopped, build: Callable[[str, Path, Path], State]
     ) -> tuple[str, State]:
         """A state from scheduled backups, and the path of its copy. One object builds one state, so
         that a plan and its application agree although time passes."""
-        from conclave.cluster.entry.handover import state_in
-
         if self._built is None:
             self.flush_changes(times=True)
             data = _data_of(cluster)
-            built = state_in(data, partial(build, self._client.name, data))
+            built = _copy_of_state(data, partial(build, self._client.name, data))
             self._built = self._files.enter_context(built)
         return str(self._built[0]), self._built[1]
 
     def _copy_for(
-        self, cluster: StatusDocument | Stopped, source: str | IO[bytes], command: str
+        self, cluster: StatusDocument | Stopped, source: str | IO[bytes], from_stdin: Hint
     ) -> str | None:
         """The path of a copy for the job; None = it can read the source itself."""
         if isinstance(source, str):
@@ -245,10 +240,9 @@ class Operations:
             if self._can_read(source) if isinstance(cluster, dict) else os.path.isfile(source):
                 return None
         if source not in self._copies:
-            from conclave.cluster.entry.handover import copy_in
-
             data, file = _data_of(cluster), Path(source) if isinstance(source, str) else source
-            self._copies[source] = str(self._files.enter_context(copy_in(data, file, command)))
+            copy = self._files.enter_context(_copy_of_file(data, file, from_stdin))
+            self._copies[source] = str(copy)
         return self._copies[source]
 
     def _can_read(self, path: str) -> bool:
@@ -270,6 +264,75 @@ def flush_changes_into(location: str, *, times: bool) -> None:
     for each in known_clusters():
         if each.state == "running" and directory_of(each.name, each.directory) == location:
             Operations(ClusterClient(each.name)).flush_changes(times=times)
+
+
+def _of_copy(params: RestoreSnapshot, copy: str, name: str) -> RestoreSnapshot:
+    """The same restore of a file that this process has written. The job reads `copy`, which is the
+    chosen state, and uses `path` only as its name in messages and results."""
+    return replace(params, copy=copy, path=_printable(name), at=None, revision=None, history=None)
+
+
+# The worker cannot read the caller's pipes, nor the files of another account or container. It may
+# also lack the credentials and the key for scheduled backups. So the caller writes a copy into the
+# cluster's directory. A plan and its application share that copy.
+
+
+@contextmanager
+def _shared_directory(data: Path) -> Iterator[Path]:
+    """A temporary directory that this process and the supervisor of a data directory can use."""
+    from conclave.cluster.settings.config import ClusterPaths
+    from conclave.cluster.stores.contents.scratch import Scratch, give_to_owner
+
+    paths = ClusterPaths(data, Path())
+    with Scratch(paths) as scratch:
+        give_to_owner(paths, scratch.path)
+        yield scratch.path
+
+
+@contextmanager
+def _copy_of_state(data: Path, build: Callable[[Path], State]) -> Iterator[tuple[Path, State]]:
+    """A state from scheduled backups as a file. `build` gets a directory for its own files."""
+    from conclave.cluster.backups.snapshots.files import writing
+    from conclave.cluster.directories.space import check_room
+    from conclave.cluster.settings.config import ClusterPaths
+    from conclave.cluster.stores.contents.scratch import give_to_owner
+
+    with _shared_directory(data) as directory:
+        state, copy = build(directory), directory / "snapshot.db"
+        with writing(copy, None), open(copy, "xb") as target:
+            check_room("a copy of the snapshot", data, state.snapshot.database.used_bytes)
+            target.writelines(state.snapshot.pieces())
+        give_to_owner(ClusterPaths(data, Path()), copy)
+        yield copy, state
+
+
+@contextmanager
+def _copy_of_file(data: Path, file: Path | IO[bytes], from_stdin: Hint) -> Iterator[Path]:
+    """An unpacked copy of a snapshot. `from_stdin` is as for `reading`.
+
+    Raises:
+        ClusterError: it is not a snapshot, or there is no room for it.
+    """
+    from conclave.cluster.backups.snapshots.read import name_of, opened, reading
+    from conclave.cluster.directories.space import stopping_at_reserve
+    from conclave.cluster.settings.config import ClusterPaths
+    from conclave.cluster.stores.contents.scratch import disk_refusal, give_to_owner
+    from conclave.node.storage.snapshot_copy import COPYING, NoCopy, unpack
+
+    paths = ClusterPaths(data, Path())
+    with _shared_directory(data) as directory:
+        copy = directory / "snapshot.db"
+        with reading(file, from_stdin), open(copy, "xb", buffering=0) as target:
+            try:
+                with (
+                    opened(file) as stream,
+                    stopping_at_reserve("a copy of the snapshot", data, COPYING),
+                ):
+                    unpack(stream, name_of(file), target, data)
+            except NoCopy as error:
+                raise disk_refusal(error.error, paths) from error
+        give_to_owner(paths, copy)
+        yield copy
 
 
 def _data_of(cluster: StatusDocument | Stopped) -> Path:

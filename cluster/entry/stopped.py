@@ -12,9 +12,8 @@ from contextlib import closing
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import Any, Final, TypeVar, cast
+from typing import Any, Final, TypeVar
 
-from conclave.cluster.backups.catalogue import name_backup_in
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.client.interruption import add_response
 from conclave.cluster.client.launch import launch
@@ -26,6 +25,7 @@ from conclave.cluster.entry import old_forms
 from conclave.cluster.methods.data import RestoreSnapshot
 from conclave.cluster.model.backup import RestoredSnapshot
 from conclave.cluster.model.errors import ClusterError, Interrupted, NotRunning
+from conclave.cluster.model.hints import command
 from conclave.cluster.model.recovery import RECOVER_SCHEMA, Recovery, Replaced, has_done
 from conclave.cluster.operations.access import Access
 from conclave.cluster.stores import intent, jobs
@@ -52,7 +52,7 @@ def stopped_site(name: str) -> Site | None:
     if (site := Site(data)).config.ephemeral:
         return None
     if site.connected:  # only its supervisor has the commands of the target file
-        raise NotRunning(f"cluster {name!r} is not connected now", hint=f"conclave connect {name}")
+        raise NotRunning(f"cluster {name!r} is not connected now", hint=command("connect", name))
     if not intent.lacks_only_files(site.paths):
         return site
     with site.explaining(), closing(claim(site.paths.lock, data)):
@@ -87,8 +87,6 @@ class Stopped:
         else:
             plan = self._commit(partial(jobs.build_recovery, self._access, readings))["plan"]
             result = self._complete()
-        if plan:
-            name_backup_in(plan, name)
         return {"schema": RECOVER_SCHEMA, "cluster": name, "plan": plan, "result": result}
 
     def restore(self, params: RestoreSnapshot) -> RestoredSnapshot | None:
@@ -133,4 +131,4 @@ class Stopped:
             if committed and committed.result:
                 intent.tell_of_old(error, site.paths, committed.result)
             raise
-        return cast("Replaced", self._client.call("install"))
+        return self._client.install()

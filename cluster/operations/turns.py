@@ -13,6 +13,7 @@ from typing import TypeVar
 
 from conclave.cluster.host.deadline import Deadline
 from conclave.cluster.model.errors import ClusterError, WaitTimeout
+from conclave.cluster.model.hints import again
 from conclave.progress import Step, also_listening, current_listener
 
 T = TypeVar("T")
@@ -53,7 +54,7 @@ class Turns:
             assert self._running is not None
             raise WaitTimeout(
                 f"{name} has changed nothing, because '{self._running.get_name()}' still runs",
-                hint="run the command again",
+                hint=again(),
             ) from None
         self._running = task = asyncio.create_task(self._outcome(work), name=name)
         outcome = await asyncio.shield(task)

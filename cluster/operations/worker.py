@@ -29,6 +29,7 @@ from conclave import progress, syscalls
 from conclave.cluster.client.interruption import response_to
 from conclave.cluster.host.deadline import Deadline
 from conclave.cluster.model.errors import ClusterError, Interrupted, WaitTimeout, error_from
+from conclave.cluster.model.hints import again, then
 from conclave.cluster.operations.access import Access
 from conclave.cluster.process.child import ChildProcess
 from conclave.cluster.process.child_main import CRASHED, Descriptor, leave_parents
@@ -39,7 +40,7 @@ IDLE_MS: Final = 1_800_000
 """Time limit without progress. One sync of large stores can take minutes."""
 RESULT_BYTES_MAX: Final = 16 << 20
 """A list of 50,000 backups."""
-LOOK_S: Final = 0.05
+POLL_S: Final = 0.05
 """Time between two checks for an interruption."""
 NUDGES_MAX: Final = 4096
 P = ParamSpec("P")
@@ -64,7 +65,7 @@ class Worker:
         """Both functions concern the command of the current task."""
         self._fork = fork
         self._log = log
-        self._hint = f"see {log}, then run the command again"
+        self._hint = then(f"see {log}", again())
         self._access = access
         self._is_interrupted = is_interrupted
 
@@ -147,7 +148,7 @@ class Worker:
             if self._is_interrupted():
                 child.close_lifeline()
             with suppress(TimeoutError):  # `wait_for` may swallow a cancellation in Python 3.11
-                async with asyncio.timeout(LOOK_S):
+                async with asyncio.timeout(POLL_S):
                     await child.report_ready()
         return None
 

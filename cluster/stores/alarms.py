@@ -10,7 +10,7 @@ from conclave.cluster.model.capabilities import capabilities_of
 from conclave.cluster.model.document import Alarm, StatusDocument
 from conclave.cluster.model.errors import Conflict
 from conclave.cluster.model.external import check_quorum
-from conclave.cluster.model.hints import FREE_SPACE, LARGER_QUOTA
+from conclave.cluster.model.hints import FREE_SPACE, LARGER_QUOTA, Hint, command, either
 from conclave.cluster.observe.observation import from_status
 from conclave.cluster.operations.access import Access
 from conclave.node.client.etcd_client import CallFailed
@@ -56,7 +56,11 @@ def disarm(access: Access, *, force: bool) -> list[Alarm]:
         if not force and any(each.alarm == rpc.AlarmType.CORRUPT for each in alarms):
             raise Conflict(
                 "the CORRUPT alarm is active, so a member may have wrong data",
-                hint="conclave status; after replacing that member: conclave alarm disarm --force",
+                hint=Hint(
+                    command("status"),
+                    "; after replacing that member: ",
+                    command("alarm.disarm", force=True),
+                ),
             )
         if alarms and not force:
             _check_space(access)
@@ -80,8 +84,11 @@ def _check_space(access: Access) -> None:
             larger = LARGER_QUOTA if sets_flags else "raise etcd's --quota-backend-bytes"
             raise Conflict(
                 f"the database of {node['name']} still exceeds the quota: {size} of {quota} bytes",
-                hint=f"{FREE_SPACE}; if that is not enough, first delete keys that you do not "
-                f"need, or {larger}",
+                hint=Hint(
+                    FREE_SPACE,
+                    "; if that is not enough, ",
+                    either("first delete keys that you do not need", larger),
+                ),
             )
 
 

@@ -41,17 +41,14 @@ class RecoveryCommands:
         commands.dispatcher.handle(RestoreSnapshot, self._restore)
 
     async def _recover(self, params: Recover) -> Recovery:
-        from conclave.cluster.backups.catalogue import name_backup, name_backup_in
+        from conclave.cluster.backups.catalogue import name_backup
 
         cluster = self._supervisor.config.name, self._replacement.paths.data
         try:
-            done = await self._plan_and_recover(params)
+            return await self._plan_and_recover(params)
         except ClusterError as error:
-            error.hint = await asyncio.to_thread(name_backup, error.hint, *cluster)
+            error.advice = await asyncio.to_thread(name_backup, error.advice, *cluster)
             raise
-        if done["plan"]:
-            await asyncio.to_thread(name_backup_in, done["plan"], *cluster)
-        return done
 
     async def _plan_and_recover(self, params: Recover) -> Recovery:
         replacement, made = self._replacement, None

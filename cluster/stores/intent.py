@@ -27,12 +27,14 @@ from conclave.cluster.directories.space import check_room
 from conclave.cluster.host.ownership import inner_folder
 from conclave.cluster.host.places import is_mount_point, read_json, write_json
 from conclave.cluster.model.errors import ClusterError, Conflict
+from conclave.cluster.model.hints import again, separated
 from conclave.cluster.model.recovery import Replaced
 from conclave.cluster.resources import aside, restored_stores
 from conclave.cluster.resources.aside import OLD_FILES, check_movable
 from conclave.cluster.settings import config as configuration
 from conclave.cluster.settings.config import ClusterPaths, Identity
 from conclave.cluster.stores.contents import revisions
+from conclave.cluster.stores.contents.last_restore import note_restore
 from conclave.cluster.stores.contents.scratch import discard
 from conclave.cluster.times import record_file
 from conclave.store.directory import DataDirectory
@@ -107,7 +109,7 @@ def commit(paths: ClusterPaths, folder: Path, voters: Collection[str] = ()) -> I
     ):
         raise Conflict(
             "the cluster or the new stores changed in the meantime, so nothing was replaced",
-            hint="run the command again",
+            hint=again(),
         )
     check_movable(paths, intent.new.names)
     _check_room(paths, folder, intent)
@@ -153,7 +155,7 @@ def tell_of_old(error: ClusterError, paths: ClusterPaths, result: Replaced) -> N
     else:
         error.message += f"; the old data is unchanged, and will be set aside in {place}"
     if result["undo"]:
-        error.hint = "; ".join(filter(None, (error.hint, f"to go back: {result['undo']}")))
+        error.advice = separated("; ", error.advice, f"to go back: {result['undo']}")
 
 
 def move_stores(paths: ClusterPaths, intent: Intent) -> None:
@@ -182,8 +184,6 @@ def record_ids(paths: ClusterPaths, intent: Intent) -> None:
     restored_stores.record(paths, {intent.new.member_id(n): u for n, u in intent.uuids.items()})
     record_revision(paths, intent)
     if intent.result or intent.state:
-        from conclave.cluster.backups.histories.origin import note_restore  # few need it
-
         note_restore(paths.data, intent.result["source"] if intent.result else "")
     stored = configuration.load(paths.config)
     if stored is not None and stored[1] == intent.old:

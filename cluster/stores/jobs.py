@@ -95,12 +95,9 @@ def _site(access: Access) -> Site:
 def _surveying(
     access: Access, readings: dict[str, Any], work: Callable[[Site], RecoveryPlan]
 ) -> Surveyed:
-    from conclave.cluster.backups.catalogue import newest_backup
     from conclave.cluster.stores.contents.readings import Readings
 
     site = _site(access)
-    if not (access.status and access.status["state"] == "READY"):
-        site.backup = newest_backup(site.config.name, site.paths.data)
     site.readings = msgspec.convert(readings, Readings)
     with site.explaining():
         return {"plan": work(site), "readings": msgspec.to_builtins(site.readings)}

@@ -10,10 +10,16 @@ import os
 import shutil
 from collections.abc import Sequence
 from contextlib import closing
+from dataclasses import replace
 from pathlib import Path
 
 from conclave.cluster.directories.space import DiskLow, check_room, keeping_reserve
+from conclave.cluster.engine.binary import find_etcd
+from conclave.cluster.engine.external.description import ExternalCluster
 from conclave.cluster.engine.external.machine import ASIDE
+from conclave.cluster.members.rules.releases import minor_of, version_text
+from conclave.cluster.model.errors import ClusterError, Conflict
+from conclave.cluster.model.hints import command, then
 from conclave.cluster.model.recovery import Bump, OperationName, RecoveryPlan, Replaced, check_plan
 from conclave.cluster.resources import aside
 from conclave.cluster.settings.config import Identity
@@ -28,7 +34,6 @@ from conclave.cluster.stores.contents.survey import (
     survey,
 )
 from conclave.cluster.stores.contents.survivor import Survey, choose, member_changes, plan
-from conclave.cluster.stores.releases import check_program, check_snapshot
 from conclave.node.storage.snapshot_file import SnapshotFile, Summary
 from conclave.store.mark import Mark
 from conclave.store.space import size_of_tree
@@ -40,7 +45,7 @@ def plan_recovery(site: Site) -> RecoveryPlan:
     Raises:
         ClusterError: the stores of a connected cluster cannot be built here.
     """
-    made = plan(survey(site))
+    _, made = _survey_and_plan(site)
     if made["survivor"] and site.connected:
         _check_site(site)
     return made
@@ -52,7 +57,7 @@ def before_stop(site: Site) -> RecoveryPlan:
     Raises:
         ClusterError: the nodes must not be stopped.
     """
-    made = plan(survey(site))
+    _, made = _survey_and_plan(site)
     check_plan(made)
     if survivor := made["survivor"]:
         _check_site(site)
@@ -67,8 +72,7 @@ def prepare_recovery(site: Site, folder: Path) -> RecoveryPlan:
     Raises:
         ClusterError: as `check_plan`.
     """
-    found = survey(site)
-    made = plan(found)
+    found, made = _survey_and_plan(site)
     check_plan(made)
     survivor = made["survivor"]
     assert survivor is not None  # `start` or `up` is among the commands of any other plan
@@ -80,6 +84,18 @@ def prepare_recovery(site: Site, folder: Path) -> RecoveryPlan:
         planned = _planned("recover", survivor, source.summary, source.warnings)
         _convert(site, found, source, {**planned, "bumped_to": bump_to}, folder)
     return made
+
+
+def _survey_and_plan(site: Site) -> tuple[Survey, RecoveryPlan]:
+    """The backups are read only if the plan may offer them, because their disk may hang."""
+    found = survey(site)
+    made = plan(found)
+    if not made["needed"] or (found.serving and made["survivor"]):
+        return found, made
+    from conclave.cluster.backups.catalogue import newest_backup
+
+    found = replace(found, backup=newest_backup(site.config.name, site.paths.data))
+    return found, plan(found)
 
 
 def prepare_restore(
@@ -94,7 +110,7 @@ def plan_restore(site: Site, source: Source, bump: Bump, found: Survey) -> Repla
     """The result of a restore that has not replaced anything yet."""
     if site.connected:
         _check_site(site)
-        check_snapshot(site.connected, source.snapshot)
+        _check_format(site.connected, source.snapshot)
     bump_to = bumped(source.summary.revision, _seen(site, found), bump)
     warnings = [*source.warnings]
     if bump != "auto" and bump and bump_to != source.summary.revision + bump:
@@ -145,7 +161,7 @@ def _planned(
 
 def _check_site(site: Site) -> None:
     if site.connected:
-        check_program(site.connected, site.config.name)
+        _check_program(site.connected, site.config.name)
     site.stores.check()
     aside.check_movable(site.paths, site.identity.names)
 
@@ -230,7 +246,7 @@ def _record(
     warnings = list(dict.fromkeys([*planned["warnings"], *member_changes(found)]))
     config, place = site.config, aside.new_place(site.paths, planned["operation"])
     is_seed = os.path.realpath(planned["source"]) == config.seed_path
-    undo = aside.undo_command(place, config.name, disables_auth=turns_auth_on)
+    undo = str(aside.undo_command(place, config.name, disables_auth=turns_auth_on).on(config.name))
     if site.connected:  # the old stores stay on their machines
         place, undo = Path("DATA_DIR", ASIDE, place.name), ""
     result: Replaced = {
@@ -262,3 +278,50 @@ def _seal(folder: Path, record: intent.Intent) -> None:
 def _uuid(node_folder: Path) -> str:
     with closing(Mark(node_folder / "db.mark")) as mark:
         return mark.figures.uuid.hex()
+
+
+# The members of a connected cluster must be able to run the stores that are built for them.
+
+
+def _check_program(cluster: ExternalCluster, name: str) -> None:
+    """Check the etcd on this machine. It applies the survivor's log, and its etcdutl creates the
+    stores. During an upgrade, the data still has the format of the older release.
+
+    Raises:
+        ClusterError: it is missing, or of another minor release than the oldest member.
+    """
+    oldest = _oldest_release(cluster)
+    hint = then(
+        f"put etcd {version_text(oldest) or '3'} and its etcdutl on this machine, name "
+        "that etcd under 'etcd' in the target file",
+        command("connect", name),
+    )
+    try:
+        etcd = find_etcd(cluster.etcd_path)
+    except ClusterError as error:
+        raise Conflict(f"cannot build the members' stores: {error.message}", hint=hint) from error
+    if oldest and etcd.release.numbers[:2] != oldest:
+        text = (
+            f"the members run etcd {version_text(oldest)}, but {etcd.path} is {etcd.release.text}"
+        )
+        raise Conflict(text, hint=hint)
+
+
+def _check_format(cluster: ExternalCluster, snapshot: SnapshotFile) -> None:
+    """Check the format of a snapshot. etcd 3.5 records none.
+
+    Raises:
+        Conflict: it is newer than the oldest member.
+    """
+    recorded = dict(snapshot.items(b"meta")).get(b"storageVersion", b"")
+    oldest, own = _oldest_release(cluster), minor_of(recorded.decode(errors="replace"))
+    if oldest and own and own > oldest:
+        raise Conflict(
+            f"{snapshot.name} is from etcd {version_text(own)}, "
+            f"which etcd {version_text(oldest)} cannot read",
+            hint="upgrade the members first, or use a snapshot of their release",
+        )
+
+
+def _oldest_release(cluster: ExternalCluster) -> tuple[int, ...]:
+    return min(filter(None, (minor_of(each.version) for each in cluster.members)), default=())

@@ -7,7 +7,7 @@ The callers have their turn (`cluster.operations.turns`).
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -15,25 +15,30 @@ from typing import Final, TypeVar
 
 from conclave.cluster.host.deadline import Deadline
 from conclave.cluster.members.commands import Commands
+from conclave.cluster.methods.cluster import Wait
+from conclave.cluster.methods.dispatcher import Dispatcher
+from conclave.cluster.methods.nodes import Kill, Start
 from conclave.cluster.model.document import Operation
 from conclave.cluster.model.errors import BadRequest, ClusterError, StartFailed, WaitTimeout
+from conclave.cluster.model.hints import command
 from conclave.cluster.model.recovery import Replaced
 from conclave.cluster.model.state import State
 from conclave.cluster.operations.reconciliation import Unfinished
 from conclave.cluster.operations.turns import Turns
+from conclave.cluster.services.service import Service
 from conclave.cluster.settings.config import ClusterPaths
 from conclave.cluster.stores import intent
-from conclave.cluster.stores.caches import restart_caches
 from conclave.cluster.stores.contents import scratch
 from conclave.cluster.stores.intent import Intent
 from conclave.cluster.stores.next_step import Step, next_step
 from conclave.cluster.stores.placement import Placement
 from conclave.cluster.supervisor.health import obstacles
 from conclave.progress import report
-from conclave.wording import command_for
 
 HEALTHY_MS: Final = 5_000
 """Time for the last nodes to connect. The operation has succeeded without them."""
+SERVICE_MS: Final = 120_000
+"""Time for a restarted service to become ready."""
 T = TypeVar("T")
 
 
@@ -72,8 +77,8 @@ class Replacement:
         name: Operation = "recover"
         if self.intent is not None:
             name = self.intent.result["operation"] if self.intent.result else "restore"
-        command = command_for(self._supervisor.config.name, "recover")
-        return [Unfinished(name, f"'{name}' is unfinished; to wait for its result: {command}")]
+        recover = command("recover").on(self._supervisor.config.name)
+        return [Unfinished(name, f"'{name}' is unfinished; to wait for its result: {recover}")]
 
     async def attempt(self) -> None:
         await self.complete()
@@ -131,7 +136,7 @@ class Replacement:
         """Complete the committed replacement, and return the latest result."""
         await self.complete()
         if self.last is None:
-            raise BadRequest("no recovery or restore is unfinished", hint="conclave status")
+            raise BadRequest("no recovery or restore is unfinished", hint=command("status"))
         return self.last
 
     async def _roll_back(self) -> None:
@@ -170,7 +175,7 @@ class Replacement:
                     await self._start_services(after, restart_caching=restarts)
                     return
                 case Step.FAIL:
-                    logs = command_for(supervisor.config.name, "logs")
+                    logs = command("logs")
                     raise StartFailed("the nodes do not serve with their new data", hint=logs)
 
     async def _adopt(self, wanted: Intent) -> None:
@@ -201,14 +206,31 @@ class Replacement:
         services = self._commands.services
         try:
             if restart_caching:
-                after.restarted = await restart_caches(services, self._commands.dispatcher.call)
+                after.restarted = await restart_caches(services, self._commands.dispatcher)
         except ClusterError as error:
             error.message = f"the data was replaced, but a service failed: {error.message}"
             raise
         finally:
             await services.resume_all()
-        after.warnings += [
-            f"service {each.name} is {each.state.value}; see conclave logs {each.name}"
-            for each in services
-            if each.state is not State.RUNNING and (each.live or each.starts)
-        ]
+        for each in services:
+            if each.state is not State.RUNNING and (each.live or each.starts):
+                logs = command("logs", each.name).on(self._supervisor.config.name)
+                after.warnings.append(f"service {each.name} is {each.state.value}; see {logs}")
+
+
+async def restart_caches(services: Iterable[Service], dispatcher: Dispatcher) -> list[str]:
+    """Kill the services that cache keys, and start them again one by one. Returns their names.
+
+    A restore also takes revisions back. A watch cannot tell such a program what has changed, so it
+    would go on with the old keys. kube-apiserver is one.
+
+    Raises:
+        ClusterError: one of them did not become ready.
+    """
+    names = [each.settings.name for each in services if each.settings.caches]
+    if names:  # they keep nothing on disk, and would stop slowly
+        await dispatcher.send(Kill(nodes=tuple(names)))
+    for name in names:
+        await dispatcher.send(Start(nodes=(name,)))
+        await dispatcher.send(Wait(condition=f"service {name}=running", timeout_ms=SERVICE_MS))
+    return names

@@ -13,13 +13,13 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
-from conclave.cluster.backups.histories.origin import note_restore
 from conclave.cluster.backups.snapshots.read import (
     Copy,
     Input,
     check_checksum,
     private_copy,
     reading,
+    restore_from_stdin,
 )
 from conclave.cluster.backups.state import State, Wanted, build
 from conclave.cluster.client.etcd_access import connect
@@ -34,9 +34,10 @@ from conclave.cluster.model.errors import (
     Conflict,
     StartFailed,
 )
-from conclave.cluster.model.hints import FREE_SPACE, LARGER_QUOTA, for_cluster
+from conclave.cluster.model.hints import FREE_SPACE, LARGER_QUOTA, Hint, again, command
 from conclave.cluster.settings.config import ClusterConfig
 from conclave.cluster.stores import intent
+from conclave.cluster.stores.contents.last_restore import note_restore
 from conclave.cluster.stores.contents.scratch import disk_refusal
 from conclave.cluster.stores.contents.site import Site
 from conclave.cluster.stores.contents.survey import Source, source_in, survey
@@ -85,10 +86,9 @@ def restore(site: Site, params: RestoreSnapshot, folder: Path | None) -> Restore
 def _source_of(site: Site, params: RestoreSnapshot) -> tuple[Source, BackupState | None]:
     """The checked data, and the state from scheduled backups that it is."""
     path, data, backup = Path(params.path), site.paths.data, None
-    wanted = Wanted.of(params.path, params)
-    if params.copy:
+    if params.copy:  # the caller has chosen and downloaded the data, and `path` is only its name
         source = _read_source(site, Copy(Path(params.copy), params.path), params)
-    elif wanted.needs_building:
+    elif (wanted := Wanted.of(params.path, params)).needs_building:
         snapshot, backup, warnings, *_ = build(wanted, site.config.name, data, data)
         source = Source(snapshot.name, snapshot, snapshot.summary(), warnings)
     elif path.is_dir():
@@ -99,7 +99,7 @@ def _source_of(site: Site, params: RestoreSnapshot) -> tuple[Source, BackupState
     if params.sha256 not in (None, source.summary.sha256):
         raise Conflict(
             f"{source.name} has changed after the plan was made, so nothing was restored",
-            hint="run the command again",
+            hint=again(),
         )
     return source, backup
 
@@ -124,7 +124,9 @@ def seed(site: Site, folder: Path) -> Seeded:
             prepare_first(site, snapshot, folder)
             note_restore(site.paths.data, snapshot.name)
         except ConfigError as error:
-            hint = f"conclave up -c {unused_name()} --from-snapshot FILE, with another backup"
+            # The placeholder is not FILE, which `name_backup` would replace with the same backups.
+            up = command("up", c=unused_name(), from_snapshot="OTHER_FILE")
+            hint = Hint(up, ", with another backup")
             raise StartFailed(str(error), hint=hint, data={"snapshot": path}) from error
     return seeded
 
@@ -155,7 +157,7 @@ def _read_source(site: Site, file: Input, params: RestoreSnapshot) -> Source:
     Raises:
         ClusterError: it cannot be restored.
     """
-    with reading(file, site.command(f"snapshot restore - {params.options()}")):
+    with reading(file, restore_from_stdin(params)):
         snapshot = copy_for(site, file)
         summary = snapshot.summary()
     warnings = check_checksum(snapshot, skip=params.skip_hash_check)
@@ -214,16 +216,16 @@ def _has_auth(site: Site, found: Survey) -> bool | None:
         return str(error).endswith((USER_NAME_EMPTY, "permission denied")) or None
 
 
-def _quota_warning(site: Site, source: Source) -> str:
+def _quota_warning(site: Site, source: Source) -> str | None:
     size, quota = site.stores.size_for(source.summary), site.config.quota_backend_bytes
-    larger = f"run {for_cluster(site.config.name, LARGER_QUOTA)}"
+    larger = f"run {LARGER_QUOTA.on(site.config.name)}"
     if site.connected and site.status:
         quota = int(site.status["settings"].get("quota-backend-bytes") or 0)
         larger = "raise the members' --quota-backend-bytes"
     quota = quota or QUOTA_BYTES
     if not 0 < quota <= size:
-        return ""
+        return None
     return (
         f"the data needs about {size} bytes, which exceeds the quota of {quota}, so puts will fail "
-        f"with NOSPACE; afterwards, {larger}, or {for_cluster(site.config.name, FREE_SPACE)}"
+        f"with NOSPACE; afterwards, {larger}, or {FREE_SPACE.on(site.config.name)}"
     )

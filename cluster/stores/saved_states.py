@@ -21,7 +21,6 @@ from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
-from shlex import quote
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from conclave.atomic_file import sync_path
@@ -33,6 +32,7 @@ from conclave.cluster.members.registry import NodeRegistry
 from conclave.cluster.members.requests import Requests
 from conclave.cluster.methods.data import NamedState, Restore, RestoredState, Save
 from conclave.cluster.model.errors import BadRequest, Conflict, Degraded
+from conclave.cluster.model.hints import Hint, command, separated
 from conclave.cluster.model.names import NAME
 from conclave.cluster.model.state import State
 from conclave.cluster.resources.aside import sync_tree
@@ -61,7 +61,12 @@ def check_engine(engine: str) -> None:
         raise BadRequest(
             "this cluster runs etcd, but only the conclave engine can save and restore a running "
             "cluster",
-            hint="use a file: conclave snapshot save, and later conclave snapshot restore",
+            hint=Hint(
+                "use a file: ",
+                command("snapshot.save", "FILE"),
+                ", and later ",
+                command("snapshot.restore", "FILE"),
+            ),
         )
 
 
@@ -179,7 +184,7 @@ class SavedStates:
         if away:
             raise Degraded(
                 f"{away[0].name} is {away[0].state.value}, but all nodes must be running",
-                hint="conclave resume paused, conclave start down",
+                hint=separated(", ", command("resume", "paused"), command("start", "down")),
             )
 
     # Save.
@@ -293,7 +298,6 @@ class SavedStates:
         if members != {node.name for node in self._supervisor.nodes}:
             raise Conflict(
                 f"cannot restore state {name!r}: the members have changed since it was saved",
-                hint=f"conclave snapshot restore {quote(str(path.parent))} "
-                f"-c {self._supervisor.config.name}",
+                hint=command("snapshot.restore", str(path.parent)),
             )
         return saved

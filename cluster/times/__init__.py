@@ -7,5 +7,6 @@ clock        a clock that never steps, and its relation to the wall clock
 entry        one fact about one revision
 witness      what the reports of the members prove
 record       the supervisor's entries; `record_file` keeps them
+recorder     keeps that record in the supervisor
 lookup       the one revision that some entries prove for a time, or why they prove none
 """

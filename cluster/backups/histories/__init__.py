@@ -1,10 +1,9 @@
 """Chooses the one state in a destination that a request means, or refuses (docs/adr/0062).
 
-    shelf ─► survey ─► holdings ─► choice ─► a plan ─► reader ─► a snapshot
+  archive ─► survey ─► holdings ─► choice ─► a plan ─► reader ─► a snapshot
                                       └────► the reason, and the candidates
 
-history     the backups of one cluster from its start or restore to its end
-succession  which history has taken the place of which
+history     the backups of one cluster from its start or restore to its end, and its successors
 origin      how a new history relates to those that the destination has
 survey      the histories by the names of their files, and the times near a moment
 choice      the rule. Pure

@@ -12,20 +12,22 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
-from shlex import quote
 from typing import NamedTuple
 
-from conclave.cluster.backups.histories.history import History, Span, ms_of
-from conclave.cluster.backups.histories.succession import (
+from conclave.cluster.backups.histories.history import (
+    History,
     Line,
+    Span,
     ancestors_of,
     has_ended,
     is_new_after,
+    ms_of,
     was_rehearsal,
 )
 from conclave.cluster.backups.shortfall import EMPTY, Shortfall
 from conclave.cluster.model.backup import Candidate
 from conclave.cluster.model.errors import BadRequest, NotExact
+from conclave.cluster.model.hints import command
 from conclave.cluster.times.lookup import Exact, Moment, Nearby, Unknown, time_text
 
 
@@ -117,7 +119,7 @@ class _Rule:
                 known = ", ".join(each.id for line in holdings.lines for each in line)
                 raise BadRequest(
                     f"{self._where} have no history {asked.history!r}, but only {known}",
-                    hint=f"conclave snapshot ls {quote(holdings.location)}",
+                    hint=command("snapshot.ls", holdings.location),
                 )
         self._lines = lines
         """All that may be meant."""
@@ -353,7 +355,7 @@ class _Rule:
             found = [each for line in self._own for each in self._furthest(line)]
         error = NotExact.among(f"{self._where} cannot give exactly {what}", why, found)
         if not found:
-            error.hint = f"conclave snapshot verify {quote(self._holdings.location)}"
+            error.advice = command("snapshot.verify", self._holdings.location)
         return error
 
 

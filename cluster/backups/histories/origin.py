@@ -1,37 +1,21 @@
 """Finds how a new history relates to those in its destination, for the labels of its snapshots.
 
-DATA/origin.json names the source of a restore until the next backup. Without it, only the
+`stores.contents.last_restore` names the source of a restore. Without that record, only the
 content can show where the data is from, and an encrypted backup hides that from its writer.
 """
 
 from __future__ import annotations
 
-import os
 from collections.abc import Callable, Sequence
-from contextlib import suppress
-from pathlib import Path
 from typing import Final, NamedTuple
-
-import msgspec
 
 from conclave.cluster.backups.histories.history import History
 from conclave.cluster.backups.label import Backup
-from conclave.cluster.host.ownership import read_own
-from conclave.cluster.host.places import write_json
+from conclave.cluster.stores.contents.last_restore import Restored
 
-NAME: Final = "origin.json"
 FOUND_MAX: Final = 32
 """A label has room for so many histories."""
 COMPARED_MAX: Final = 3
-
-
-class Restored(msgspec.Struct, frozen=True):
-    """The content of that file."""
-
-    source: str
-    """The name of a snapshot, or anything else."""
-    token: str
-    """Random, so that two restores differ."""
 
 
 class Origin(NamedTuple):
@@ -49,13 +33,6 @@ class First(NamedTuple):
     revision: int
     is_seeded: bool
     """It has more revisions than its log has entries, so it has begun with a snapshot."""
-
-
-def note_restore(data: Path, source: str) -> None:
-    """A full disk only leaves the parent of the next history to its content."""
-    with suppress(OSError):
-        restored = Restored(os.path.basename(source), os.urandom(4).hex())
-        write_json(data / NAME, msgspec.to_builtins(restored))
 
 
 def origin_of(
@@ -78,17 +55,3 @@ def origin_of(
         if related or (is_same_cluster and related is None):
             return Origin(each.id, found)
     return Origin(own[0].id if own and (restored or first.is_seeded) else None, found)
-
-
-def forget_restore(data: Path, restored: Restored | None) -> None:
-    """Call it when the restored data has a backup. Another restore may have happened meanwhile."""
-    if restored and restored == last_restore(data):
-        with suppress(OSError):
-            (data / NAME).unlink()
-
-
-def last_restore(data: Path) -> Restored | None:
-    """None = the data has not been replaced since its last backup."""
-    with suppress(OSError, msgspec.DecodeError):
-        return msgspec.json.decode(read_own(data / NAME), type=Restored)
-    return None

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Final
 
 from conclave.cluster.backups import lineage
+from conclave.cluster.backups.archive import Archive
 from conclave.cluster.backups.changes.layout import Batch, ChangeFile
 from conclave.cluster.backups.changes.replay import Doubt, Mismatch, Replay, Until
 from conclave.cluster.backups.destination.encryption import Identity, NoKey
@@ -24,7 +25,6 @@ from conclave.cluster.backups.histories.choice import (
 )
 from conclave.cluster.backups.histories.history import History, Span, ms_of
 from conclave.cluster.backups.label import Backup
-from conclave.cluster.backups.shelf import Shelf
 from conclave.cluster.backups.shortfall import Shortfall
 from conclave.cluster.backups.snapshots.contents import contents_of
 from conclave.cluster.model.backup import BackupState, Candidate
@@ -52,22 +52,22 @@ def facts_of(plan: Plan, replay: Replay) -> BackupState:
 
 
 class Reader:
-    """The backups of one cluster's name on a shelf. All methods may raise `OSError` and `NoKey`."""
+    """The backups with one cluster's name. All methods may raise `OSError` and `NoKey`."""
 
     def __init__(
         self,
-        shelf: Shelf,
+        archive: Archive,
         backups: Sequence[Backup],
         shortfall: Shortfall | None,
         identity: Identity,
         directory: Path,
     ) -> None:
         """`directory` is for temporary files."""
-        self.shelf, self._identity, self._directory = shelf, identity, directory
-        self.holdings = Holdings(shelf.destination.location, [], shortfall)
+        self.archive, self._identity, self._directory = archive, identity, directory
+        self.holdings = Holdings(archive.destination.location, [], shortfall)
         self.is_outdated = False
         """A file of the list is gone. Retention may have deleted it for a newer one."""
-        self._histories = survey.histories_in(shelf, backups)
+        self._histories = survey.histories_in(archive, backups)
         self.holdings.lines = survey.lines_of(self._histories, self._continues)
 
     def read(self, asked: Asked, *, keys_only: bool = True) -> tuple[Plan, SnapshotFile, Replay]:
@@ -154,14 +154,14 @@ class Reader:
             self.holdings.damaged[span.snapshot.label.name] = str(error)
             return None
         if replay.mismatch or (read and replay.revision < plan.revision):
-            text = f"{self.shelf.path_of(read[-1].name)}: {replay.mismatch or 'it ends early'}"
+            text = f"{self.archive.path_of(read[-1].name)}: {replay.mismatch or 'it ends early'}"
             self.holdings.damaged.setdefault(read[-1].name, text)
             return None
         return snapshot, replay
 
     def _snapshot(self, span: Span) -> SnapshotFile:
         try:
-            return self.shelf.snapshot(span.snapshot, self._identity, self._directory)
+            return self.archive.snapshot(span.snapshot, self._identity, self._directory)
         except FileNotFoundError as error:
             self.is_outdated = True
             raise ConfigError(f"{span.snapshot.path} is gone") from error
@@ -169,15 +169,15 @@ class Reader:
     def _batches(self, file: ChangeFile) -> Iterator[Batch]:
         """Raises `Mismatch` if the file is damaged or gone."""
         try:
-            return self.shelf.batches(file, self._identity)
+            return self.archive.batches(file, self._identity)
         except ConfigError as error:
             text = str(error)
         except OSError as error:
-            is_bad_disk = error.errno == EIO and self.shelf.destination.path
+            is_bad_disk = error.errno == EIO and self.archive.destination.path
             if error.errno != ENOENT and not is_bad_disk:
                 raise  # the next attempt may read it
             self.is_outdated |= error.errno == ENOENT
-            text = f"cannot read {self.shelf.path_of(file.name)}: {error.strerror}"
+            text = f"cannot read {self.archive.path_of(file.name)}: {error.strerror}"
         self.holdings.damaged[file.name] = text
         raise Mismatch(text)
 

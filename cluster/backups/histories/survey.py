@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import pairwise
 from typing import Final
 
+from conclave.cluster.backups.archive import Archive
 from conclave.cluster.backups.changes.layout import (
     FOLDER,
     MARK_MS,
@@ -15,11 +16,9 @@ from conclave.cluster.backups.changes.layout import (
     current,
     recording_prefix,
 )
-from conclave.cluster.backups.histories.history import History, began_ms_of, ms_of
+from conclave.cluster.backups.histories.history import History, Line, began_ms_of, ms_of
 from conclave.cluster.backups.histories.periods import last_skew_ms
-from conclave.cluster.backups.histories.succession import Line
 from conclave.cluster.backups.label import BACKUP_NAME, Backup
-from conclave.cluster.backups.shelf import Shelf
 from conclave.cluster.times.entry import Entry
 from conclave.cluster.times.lookup import Exact, Moment, Unknown, revision_at
 
@@ -29,32 +28,34 @@ Continues = Callable[[History, History], bool]
 """Whether the second history has all that the first one has."""
 
 
-def histories_in(shelf: Shelf, backups: Iterable[Backup]) -> list[History]:
-    """Those of some snapshots of a shelf, in the order in which they began."""
+def histories_in(archive: Archive, backups: Iterable[Backup]) -> list[History]:
+    """Those of some snapshots of an archive, in the order in which they began."""
     by_id: dict[tuple[str, int], list[Backup]] = {}
     for each in backups:
         by_id.setdefault((each.label.writer, each.label.history), []).append(each)
     found = []
     for _, snapshots in sorted(by_id.items(), key=lambda each: each[0][::-1]):
         names = dict.fromkeys(each.label.recording for each in snapshots if each.label.recording)
-        found.append(History(snapshots, {name: current(shelf.changes(name)) for name in names}))
-    folders = shelf.recordings() if found else []
+        found.append(History(snapshots, {name: current(archive.changes(name)) for name in names}))
+    folders = archive.recordings() if found else []
     for last in {each.label.writer: each for each in found}.values():
-        without_snapshot = _unreadable_snapshot(shelf, last) or _later_changes(shelf, last, folders)
-        last.cut_off = without_snapshot or missing_end(shelf, last)
+        without_snapshot = _unreadable_snapshot(archive, last) or _later_changes(
+            archive, last, folders
+        )
+        last.cut_off = without_snapshot or missing_end(archive, last)
     return found
 
 
-def missing_end(shelf: Shelf, history: History) -> str | None:
+def missing_end(archive: Archive, history: History) -> str | None:
     """What shows that a copy lacks the last changes of a history; None = nothing does."""
     label = history.label
     if not label.recording:
         return None
     folder, files = (
-        shelf.path_of(f"{FOLDER}/{label.recording}"),
+        archive.path_of(f"{FOLDER}/{label.recording}"),
         history.recordings[label.recording],
     )
-    for name, number in shelf.renamed(label.recording).items():
+    for name, number in archive.renamed(label.recording).items():
         if not files or number > files[-1].number:
             return f"{folder}/{name} has later changes, but it was renamed or unpacked"
     # Since 0.12.0, whose labels have that ID, each recording begins with a file.
@@ -65,22 +66,24 @@ def missing_end(shelf: Shelf, history: History) -> str | None:
     )
 
 
-def _unreadable_snapshot(shelf: Shelf, history: History) -> str | None:
+def _unreadable_snapshot(archive: Archive, history: History) -> str | None:
     """One that has lost its label may have begun another recording."""
     label = history.label
-    for name in sorted(shelf.sizes.keys() - {each.label.name for each in shelf.backups}):
+    for name in sorted(archive.sizes.keys() - {each.label.name for each in archive.backups}):
         if BACKUP_NAME.fullmatch(name):
             cluster, sequence, time, end = name.rsplit("-", 3)
             is_own = cluster == label.cluster and end.startswith(label.writer[:6])
             if is_own and int(sequence) > label.sequence and ms_of(time) + 1e3 > history.ended_ms:
-                return f"{shelf.path_of(name)} is corrupt: its label is missing or unreadable"
+                return f"{archive.path_of(name)} is corrupt: its label is missing or unreadable"
     return None
 
 
-def _later_changes(shelf: Shelf, history: History, folders: Sequence[str]) -> str | None:
+def _later_changes(archive: Archive, history: History, folders: Sequence[str]) -> str | None:
     """Such a recording may be of its writer, or of one whose snapshots are all gone."""
-    label, named = history.label, {each.label.recording for each in shelf.backups}
-    known = tuple(recording_prefix(each.label.cluster, each.label.writer) for each in shelf.backups)
+    label, named = history.label, {each.label.recording for each in archive.backups}
+    known = tuple(
+        recording_prefix(each.label.cluster, each.label.writer) for each in archive.backups
+    )
     for name in sorted(set(filter(RECORDING.fullmatch, folders)) - named):
         if name.startswith(recording_prefix(label.cluster, label.writer)):
             is_later = began_ms_of(name) >= began_ms_of(label.recording or name)
@@ -88,9 +91,9 @@ def _later_changes(shelf: Shelf, history: History, folders: Sequence[str]) -> st
         else:
             is_later = name.rsplit("-", 3)[0] == label.cluster and not name.startswith(known)
             since_ms = history.ended_ms
-        files = (e for e in shelf.changes(name) if e.time_ms > since_ms and e.last > 1)
+        files = (e for e in archive.changes(name) if e.time_ms > since_ms and e.last > 1)
         if is_later and any((e.after, e.last) != (history.last_revision,) * 2 for e in files):
-            folder = shelf.path_of(f"{FOLDER}/{name}")
+            folder = archive.path_of(f"{FOLDER}/{name}")
             return f"{folder} has later changes, but no snapshot leads to them"
     return None
 

@@ -22,6 +22,7 @@ from conclave.cluster.backups.snapshots import files
 from conclave.cluster.backups.snapshots.newest import Newest
 from conclave.cluster.host.ownership import make_folder
 from conclave.cluster.model.errors import Degraded
+from conclave.cluster.model.hints import command
 from conclave.node.storage.snapshot_file import SnapshotFile
 from conclave.store.space import free_bytes
 
@@ -54,7 +55,7 @@ def save(member: Newest, directory: Path, encrypt_to: str) -> SavedHistory:
         ClusterError: it cannot be written, or no majority has confirmed its data.
     """
     if member.doubt:
-        raise Degraded(member.doubt, hint="conclave health")
+        raise Degraded(member.doubt, hint=command("health"))
 
     def name_of(snapshot: SnapshotFile) -> str:
         revisions = f"{lineage.compacted(snapshot) or 1}-{snapshot.revision()}"

@@ -25,6 +25,7 @@ from conclave.cluster.client.etcd_access import serving_endpoints
 from conclave.cluster.directories.space import stopping_at_reserve
 from conclave.cluster.model.errors import Conflict
 from conclave.cluster.model.external import expected_cluster_id
+from conclave.cluster.model.hints import command
 from conclave.cluster.model.node_choice import objections
 from conclave.cluster.operations.access import Access
 from conclave.cluster.settings.backups import check_outside
@@ -47,7 +48,7 @@ def record(
     objected = objections(status)
     avoided = {node["client"] for node in status["nodes"] if node["name"] in objected}
     if not (endpoints := [each for each in serving_endpoints(status) if each not in avoided]):
-        raise Conflict("; ".join(objected.values()), hint="conclave health")
+        raise Conflict("; ".join(objected.values()), hint=command("health"))
     endpoints[:2] = reversed(endpoints[:2])  # the first is the leader, which every write waits for
 
     def connect(endpoint: str, timeout_s: float) -> EtcdClient:

@@ -11,6 +11,7 @@ from typing import Final
 
 from google.protobuf.message import DecodeError
 
+from conclave.cluster.backups.archive import Archive
 from conclave.cluster.backups.changes.bookmark import ENDED, read_bookmark
 from conclave.cluster.backups.changes.feed import event_checksum
 from conclave.cluster.backups.destination.encryption import Identity
@@ -23,7 +24,6 @@ from conclave.cluster.backups.lineage import (
     reason_to_keep,
 )
 from conclave.cluster.backups.record import Outline
-from conclave.cluster.backups.shelf import Shelf
 from conclave.node.errors import ConfigError
 from conclave.node.proto import kv_pb2, rpc
 from conclave.node.storage.snapshot_file import SnapshotFile
@@ -35,13 +35,13 @@ EVENTS_MAX: Final = 10_000
 
 
 def reason_to_keep_changes(
-    shelf: Shelf, data: Path, backup: Backup, content: SnapshotFile | Outline, new: SnapshotFile
+    archive: Archive, data: Path, backup: Backup, content: SnapshotFile | Outline, new: SnapshotFile
 ) -> str | None:
     """As `reason_to_keep`, for the changes after a backup. It also raises `OSError`."""
-    if (end := _end_of(shelf, backup, content)) is None:
+    if (end := _end_of(archive, backup, content)) is None:
         return None
     # Encrypted changes cannot be read, but their bookmark has a checksum of the last one.
-    ended = read_bookmark(data, shelf.destination.location, None, ENDED)
+    ended = read_bookmark(data, archive.destination.location, None, ENDED)
     is_known = ended and (ended.recording, ended.revision) == (backup.label.recording, end.revision)
     if ended and is_known and (event := last_event(new, end.revision)):
         if event_checksum(event) == ended.checksum:
@@ -51,10 +51,10 @@ def reason_to_keep_changes(
     return reason_to_keep(end, new)
 
 
-def _end_of(shelf: Shelf, backup: Backup, content: SnapshotFile | Outline) -> Outline | None:
+def _end_of(archive: Archive, backup: Backup, content: SnapshotFile | Outline) -> Outline | None:
     """None = no revision was recorded after the backup. Raises `OSError` and `ConfigError`."""
     revision = backup.label.revision
-    files = [each for each in shelf.after(backup) if each.last > max(each.after, revision)]
+    files = [each for each in archive.after(backup) if each.last > max(each.after, revision)]
     if not files:
         return None
     events = deque[kv_pb2.Event](maxlen=EVENTS_MAX)
@@ -62,7 +62,7 @@ def _end_of(shelf: Shelf, backup: Backup, content: SnapshotFile | Outline) -> Ou
     small = sum(each <= SMALL_BYTES_MAX for each in sizes)
     with suppress(ConfigError, DecodeError, FileNotFoundError):  # a verification reports these
         for file in files[-max(FILES_MAX, small) :] if not files[-1].is_encrypted else ():
-            for batch in shelf.batches(file, Identity(None)):
+            for batch in archive.batches(file, Identity(None)):
                 events += rpc.WatchResponse.FromString(batch.events).events
     if events and events[-1].kv.mod_revision != files[-1].last:
         events.clear()

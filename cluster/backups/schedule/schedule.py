@@ -21,7 +21,7 @@ from conclave.cluster.host import boot_clock
 from conclave.cluster.host.deadline import Deadline
 from conclave.cluster.model.document import BackupsDocument
 from conclave.cluster.model.errors import ClusterError, WaitTimeout
-from conclave.cluster.model.hints import AS_ROOT, for_cluster
+from conclave.cluster.model.hints import AS_ROOT, Command, Hint, again, command, then
 from conclave.cluster.operations.worker import Worker
 from conclave.cluster.settings.backups import lag_max_ms
 from conclave.cluster.settings.config import ClusterPaths
@@ -132,7 +132,7 @@ class BackupSchedule:
         self._noted_s = inf
         """The note about unsaved changes holds until the backups have the writes of this time."""
         self._confirmed: str | None = None
-        self._error = self._hint = ""
+        self._error, self._hint = "", Hint()
         self._failures = 0
         self._was_overdue = False
         self._due_since_s: float | None = None
@@ -169,7 +169,7 @@ class BackupSchedule:
             "revision": self._revision,
             "verified": self.verifier.last(self._directory),
             "error": error,
-            "hint": hint,
+            "hint": str(hint),
             "failures": self._failures,
             "overdue": is_late or self._times.is_overdue(now_s, config.backup_every_ms / 1e3),
         }
@@ -267,7 +267,7 @@ class BackupSchedule:
         report = self._changes.report
         return report is not None and report["recording"] != self._recording
 
-    def _trouble(self) -> tuple[str, str]:
+    def _trouble(self) -> tuple[str, Hint]:
         """`BackupsDocument.error`, and its hint."""
         report, failure = self._changes.report, self._changes.failure
         if self._error:
@@ -276,8 +276,8 @@ class BackupSchedule:
             return text_of(failure), self._hint_for(failure)
         if report and report["error"]:
             text = f"cannot write the changes to {self._directory}: {report['error']}"
-            return text, "make it writable again; the recorder keeps trying"
-        return "", ""
+            return text, Hint("make it writable again; the recorder keeps trying")
+        return "", Hint()
 
     def _follow_settings(self) -> None:
         config = self._supervisor.config
@@ -297,7 +297,7 @@ class BackupSchedule:
         self._recording = record.recording
         self._saved_s = self._noted_s = boot_clock.now_s()
         self._revision = record.newest["revision"] if record.newest else 0
-        self._error = self._hint = ""
+        self._error, self._hint = "", Hint()
 
     def _look(self, found: BackupsDocument) -> None:
         supervisor, changes = self._supervisor, self._changes
@@ -367,27 +367,38 @@ class BackupSchedule:
                 beyond_limit=outcome["beyond_limit"],
                 warning="; ".join(outcome["warnings"]),
             )
-        self._error = self._hint = ""
+        self._error, self._hint = "", Hint()
         if outcome["doubt"]:
-            self._fail(ClusterError(outcome["doubt"], hint="conclave status"))
+            self._fail(ClusterError(outcome["doubt"], hint=command("status")))
 
     def _fail(self, error: ClusterError) -> None:
         if self._supervisor.closing:
             return
         self._failures += 1
         self._error, self._hint = text_of(error), self._hint_for(error)
-        self._supervisor.events.append("backup.failed", reason=self._error, hint=self._hint)
+        self._supervisor.events.append("backup.failed", reason=self._error, hint=str(self._hint))
 
-    def _hint_for(self, error: ClusterError) -> str:
+    def _hint_for(self, error: ClusterError) -> Hint:
         """The hints of errors are written for a command, but the schedule retries by itself."""
         config = self._supervisor.config
-        if error.hint == AS_ROOT and config.capabilities.login_per_command:
-            return f"conclave connect {config.name} --user root"
-        if error.hint == AS_ROOT:
-            return f"conclave snapshot ls --user root -c {config.name}"
-        hint = error.hint.replace(", then run the command again", "")
-        is_useless = hint in ("rerun the command", "conclave health")  # health shows this hint
-        return "" if is_useless else for_cluster(config.name, hint)
+        if error.advice == AS_ROOT and config.capabilities.login_per_command:
+            return command("connect", config.name, user="root")
+        if error.advice == AS_ROOT:
+            return command("snapshot.ls", user="root").on(config.name)
+        if error.advice in (again(), command("health")):  # `health` shows this hint
+            return Hint()
+        return _without_repetition(error.advice).on(config.name)
+
+
+def _without_repetition(hint: Hint) -> Hint:
+    """The hint without the step that runs the command again."""
+    step = then("a step", again()).parts[1:]
+    kept: tuple[Command | str, ...] = ()
+    for part in hint.parts:
+        kept = (*kept, part)
+        if kept[-len(step) :] == step:
+            kept = kept[: -len(step)]
+    return Hint(*kept)
 
 
 def text_of(error: ClusterError) -> str:

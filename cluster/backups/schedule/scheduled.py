@@ -19,18 +19,13 @@ from typing import Final, NamedTuple, TypedDict
 from msgspec.structs import replace
 
 from conclave.cluster.backups import lineage
+from conclave.cluster.backups.archive import Archive
 from conclave.cluster.backups.catalogue import listed
 from conclave.cluster.backups.changes.bookmark import read_bookmark
 from conclave.cluster.backups.changes.layout import FOLDER, recording_prefix
 from conclave.cluster.backups.destination.encryption import Identity
 from conclave.cluster.backups.destination.interface import destination_at
-from conclave.cluster.backups.histories.origin import (
-    First,
-    Origin,
-    forget_restore,
-    last_restore,
-    origin_of,
-)
+from conclave.cluster.backups.histories.origin import First, Origin, origin_of
 from conclave.cluster.backups.histories.survey import histories_in
 from conclave.cluster.backups.label import ENVELOPE_SUFFIX, SUFFIXES, Backup, Label
 from conclave.cluster.backups.record import (
@@ -46,7 +41,6 @@ from conclave.cluster.backups.record import (
 )
 from conclave.cluster.backups.schedule.recording_end import reason_to_keep_changes
 from conclave.cluster.backups.schedule.retention import expendable, expendable_changes
-from conclave.cluster.backups.shelf import Shelf
 from conclave.cluster.backups.snapshots import files
 from conclave.cluster.backups.snapshots.compression import has_content
 from conclave.cluster.backups.snapshots.newest import Newest
@@ -56,8 +50,10 @@ from conclave.cluster.host.ownership import make_folder
 from conclave.cluster.host.refusal import FULL
 from conclave.cluster.model.backup import ListedSnapshot, is_s3
 from conclave.cluster.model.errors import Degraded
+from conclave.cluster.model.hints import command
 from conclave.cluster.settings.backups import check_outside
 from conclave.cluster.settings.config import ClusterPaths
+from conclave.cluster.stores.contents.last_restore import forget_restore, last_restore
 from conclave.cluster.stores.contents.scratch import Scratch
 from conclave.node.errors import ConfigError
 from conclave.node.storage.snapshot_file import SnapshotFile, Summary
@@ -159,11 +155,11 @@ class _Series:
         self.restored = last_restore(data)
         self.outdated: str | None = None
         """As in `Outcome`."""
-        self._shelf = Shelf(destination, damaged_paths(data, destination.location))
-        self.found = self._shelf.backups
+        self._archive = Archive(destination, damaged_paths(data, destination.location))
+        self.found = self._archive.backups
         """Of all clusters, the newest last."""
         self.warnings: list[str] = []
-        self._damaged = {*self._record.damaged} & self._shelf.sizes.keys()
+        self._damaged = {*self._record.damaged} & self._archive.sizes.keys()
         """The names of those that a backup has found to be."""
         if destination.path:
             if not self._own():
@@ -195,11 +191,13 @@ class _Series:
                 continue
             label = previous.label
             if doubt and summary.revision <= label.revision:
-                raise Degraded(f"{doubt}, and has no newer ones", hint="conclave status")
+                raise Degraded(f"{doubt}, and has no newer ones", hint=command("status"))
             watched = label.recording == self._recording != ""
             reason = lineage.reason_to_keep(old, snapshot, watched=watched)
             if not (reason or watched):
-                reason = reason_to_keep_changes(self._shelf, settings.data, previous, old, snapshot)
+                reason = reason_to_keep_changes(
+                    self._archive, settings.data, previous, old, snapshot
+                )
             if not reason and self._is_replaced(label, snapshot):
                 reason = lineage.OTHER_LOG
             if reason:
@@ -260,7 +258,7 @@ class _Series:
         settings = self._settings
         named = (each for each in self.found if each.label.cluster == settings.cluster)
         first = First(self._writer, settings.cluster_id, snapshot.revision(), is_seeded)
-        return origin_of(first, self.restored, histories_in(self._shelf, named), is_related)
+        return origin_of(first, self.restored, histories_in(self._archive, named), is_related)
 
     def _could_stand_in(self, previous: Backup, summary: Summary) -> bool:
         label, is_encrypted = previous.label, bool(self._settings.encrypt_to)
@@ -276,7 +274,7 @@ class _Series:
         while True:
             sequence += 1
             name = f"{self._settings.cluster}-{sequence:06}-{moment}-{self._writer[:6]}{suffix}"
-            if name not in self._shelf.sizes and not os.path.lexists(self._shelf.path_of(name)):
+            if name not in self._archive.sizes and not os.path.lexists(self._archive.path_of(name)):
                 return sequence, name
 
     def _open(self, backup: Backup) -> SnapshotFile | Outline | None:
@@ -289,7 +287,7 @@ class _Series:
         if backup.file_sha256 or (outline and not is_local):
             return outline if self._is_intact(backup) else None
         try:
-            return self._shelf.snapshot(backup, Identity(None), self._scratch)
+            return self._archive.snapshot(backup, Identity(None), self._scratch)
         except (ConfigError, OSError) as error:
             if isinstance(error, OSError) and (error.errno in FULL or not is_local):
                 raise
@@ -302,7 +300,7 @@ class _Series:
             if self._destination.path is None:
                 return True
             if backup.file_sha256:
-                self._shelf.check_encrypted(backup)
+                self._archive.check_encrypted(backup)
                 return True
             if has_content(Path(backup.path), backup.label.sha256):
                 return True
@@ -337,21 +335,21 @@ class _Series:
 
     def _prune_envelopes(self) -> None:
         """A backup that has failed may have left its label."""
-        end, sizes = f"-{self._writer[:6]}{SUFFIXES[1]}{ENVELOPE_SUFFIX}", self._shelf.sizes
+        end, sizes = f"-{self._writer[:6]}{SUFFIXES[1]}{ENVELOPE_SUFFIX}", self._archive.sizes
         labels = (name for name in sizes if name.endswith(end))
         if left := [name for name in labels if name.removesuffix(ENVELOPE_SUFFIX) not in sizes]:
             self._destination.delete(left)
 
     def _prune_changes(self, newest: Backup) -> None:
         """A recording that has begun during this backup has no snapshot yet, and stays."""
-        names = set(filter(self._has_recorded, self._shelf.recordings()))
+        names = set(filter(self._has_recorded, self._archive.recordings()))
         names -= {self._present_recording()} - {self._recording}
-        changes = {name: self._shelf.changes(name) for name in names}
+        changes = {name: self._archive.changes(name) for name in names}
         if old := expendable_changes(self._own(), newest, self._settings.keep, changes):
             self._destination.delete([each.name for each in old])
         for name in names - {self._recording} if self._destination.path else ():
             with suppress(OSError):  # it is not empty
-                os.rmdir(self._shelf.path_of(f"{FOLDER}/{name}"))
+                os.rmdir(self._archive.path_of(f"{FOLDER}/{name}"))
 
     def save_record(self, newest: Backup, outline: Outline, confirmed: str | None) -> None:
         """Without the record, older backups only stay. So a full disk is no reason to fail."""

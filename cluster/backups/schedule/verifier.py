@@ -13,6 +13,7 @@ from conclave.cluster.host.boot_clock import now_s
 from conclave.cluster.methods.data import VerifySnapshots
 from conclave.cluster.model.backup import Verification
 from conclave.cluster.model.errors import ClusterError
+from conclave.cluster.model.hints import Hint
 from conclave.cluster.operations.turns import Turns
 from conclave.cluster.operations.worker import Worker
 from conclave.cluster.settings.config import ClusterPaths
@@ -89,7 +90,8 @@ class BackupVerifier:
         try:
             await self._verify(VerifySnapshots())
         except (ClusterError, OSError) as error:
-            hint = error.hint if isinstance(error, ClusterError) else ""
+            advice = error.advice if isinstance(error, ClusterError) else Hint()
+            hint = str(advice.on(self._supervisor.config.name))
             self._supervisor.events.append("backup.unverified", reason=str(error), hint=hint)
 
     def _announce(self, result: Verification, before: Verification | None) -> None:

@@ -39,6 +39,7 @@ from conclave.cluster.backups.snapshots.read import facts, open_snapshot
 from conclave.cluster.directories.space import DiskLow, check_room, stopping_at_reserve
 from conclave.cluster.model.backup import BackupState, SavedSnapshot
 from conclave.cluster.model.errors import ClusterError
+from conclave.cluster.model.hints import Hint, again
 from conclave.node.errors import ConfigError
 from conclave.node.storage.snapshot_copy import Compressed, Encrypted, NoCopy
 from conclave.node.storage.snapshot_file import SnapshotFile, Summary
@@ -186,7 +187,7 @@ def _receive(
         return snapshot, snapshot.summary()
     except ConfigError as error:
         raise ClusterError(
-            "the received snapshot is corrupt", hint="rerun the command", data={"cause": str(error)}
+            "the received snapshot is corrupt", hint=again(), data={"cause": str(error)}
         ) from error
 
 
@@ -239,17 +240,19 @@ def _stamp(path: Path) -> tuple[int, int] | None:
 
 
 @contextmanager
-def writing(what: object, elsewhere: str) -> Iterator[None]:
-    """`elsewhere` tells how to choose another place; "" = there is no other."""
+def writing(what: object, elsewhere: str | None) -> Iterator[None]:
+    """`elsewhere` tells how to choose another place; None = there is no other."""
     try:
         yield
     except DiskLow as error:
-        hint = f"{error.hint}; or {elsewhere} on another disk" if elsewhere else error.hint
+        hint = error.advice
+        if elsewhere:
+            hint = Hint(hint, f"; or {elsewhere} on another disk")
         raise ClusterError(error.message, hint=hint, data=error.data) from error
     except OSError as error:
         reason = error.strerror or str(error)
         reason = reason[:1].lower() + reason[1:]
-        raise ClusterError(f"cannot write {what}: {reason}", hint=elsewhere) from error
+        raise ClusterError(f"cannot write {what}: {reason}", hint=elsewhere or "") from error
 
 
 def _written_back(pieces: Iterable[bytes], descriptor: int) -> Iterator[bytes]:

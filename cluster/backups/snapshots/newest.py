@@ -18,6 +18,7 @@ from typing import Final, NamedTuple
 from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.model.errors import USER_NAME_EMPTY, ClusterError, Conflict, WaitTimeout
 from conclave.cluster.model.external import expected_cluster_id, replaced_hint
+from conclave.cluster.model.hints import command
 from conclave.cluster.model.node_choice import serving_first
 from conclave.cluster.observe.agreement import NO_MAJORITY
 from conclave.cluster.operations.access import Access
@@ -98,7 +99,7 @@ def newest(access: Access, *, stores: bool = True) -> Iterator[Newest]:
                 "or its disk or its network is stalled"
             )
             data = {"cause": cause, "grpc_status": error.status}
-            raise WaitTimeout(error.text, hint="conclave status", data=data) from error
+            raise WaitTimeout(error.text, hint=command("status"), data=data) from error
 
 
 def _check_cluster(client: EtcdClient, endpoint: str, status: StatusDocument) -> None:

@@ -12,8 +12,10 @@ from typing import IO, Final, NamedTuple
 
 from conclave.cluster.backups.destination.encryption import IDENTITY_HINT
 from conclave.cluster.directories.space import stopping_at_reserve
+from conclave.cluster.methods.data import RestoreSnapshot
 from conclave.cluster.model.backup import SnapshotFacts, SnapshotStatus
 from conclave.cluster.model.errors import BadRequest
+from conclave.cluster.model.hints import Hint, command
 from conclave.node.errors import ConfigError
 from conclave.node.storage.snapshot_copy import COPYING, Compressed, Encrypted, NoCopy
 from conclave.node.storage.snapshot_file import SnapshotFile, Summary
@@ -24,6 +26,7 @@ WRITER_S: Final = 3.0
 NO_CHECKSUM: Final = (
     "the file has no checksum, like a copy of etcd's database, so its values cannot be verified"
 )
+STATUS_OF_STDIN: Final = command("snapshot.status", "-")
 
 
 class Copy(NamedTuple):
@@ -44,7 +47,7 @@ def status(file: Input) -> SnapshotStatus:
     Raises:
         ClusterError: it is not a whole snapshot.
     """
-    with reading(file, "conclave snapshot status -"):
+    with reading(file, STATUS_OF_STDIN):
         snapshot = open_snapshot(file, summarize=True)
         return status_of(snapshot, [] if snapshot.has_checksum else [NO_CHECKSUM])
 
@@ -152,14 +155,30 @@ def opened(file: Path | IO[bytes]) -> Iterator[IO[bytes]]:
         raise ConfigError(f"cannot read {name_of(file)}: {error.strerror}") from error
 
 
+def restore_from_stdin(params: RestoreSnapshot) -> Hint:
+    """The same restore for a snapshot on stdin. It cannot prompt for confirmation."""
+    bump = params.bump
+    return command(
+        "snapshot.restore",
+        "-",
+        dry_run=params.dry_run,
+        yes=not params.dry_run,
+        keep_revisions=bump == 0,
+        bump_revision=None if bump in ("auto", 0) else bump,
+        skip_hash_check=params.skip_hash_check,
+        disable_auth=params.disable_auth,
+    )
+
+
 @contextmanager
-def reading(file: Input, command: str) -> Iterator[None]:
-    """Explain why a block cannot read a snapshot. `command` is the user's, for one on stdin."""
+def reading(file: Input, from_stdin: Hint) -> Iterator[None]:
+    """Explain why a block cannot read a snapshot. `from_stdin` is the user's command for a pipe."""
     try:
         yield
     except Compressed as error:
         shown = quote(str(file)) if isinstance(file, Path) else "FILE"
-        raise BadRequest(str(error), hint=f"{error.program} -dc {shown} | {command}") from error
+        pipeline = Hint(f"{error.program} -dc {shown} | ", from_stdin)
+        raise BadRequest(str(error), hint=pipeline) from error
     except Encrypted as error:
         raise BadRequest(str(error), hint=f"name the file, and {IDENTITY_HINT}") from error
     except NoCopy as error:

@@ -13,6 +13,7 @@ from conclave.cluster.engine.external.description import endpoint_of
 from conclave.cluster.model.capabilities import capabilities_of
 from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.model.errors import Conflict
+from conclave.cluster.model.hints import command
 from conclave.cluster.model.node_choice import objections
 from conclave.cluster.observe.agreement import ALONE, NO_MAJORITY, Comparison
 from conclave.cluster.observe.comparison import TIMEOUT_S, Candidate, compare
@@ -74,7 +75,7 @@ def trusted(access: Access, endpoints: Sequence[str], token: str, undone: str) -
     if endpoints and not usable:
         raise Conflict(
             f"{undone}: {'; '.join(avoided.values())}",
-            hint="conclave health" if status else "add the endpoints of the other members",
+            hint=command("health") if status else "add the endpoints of the other members",
         )
     doubts = {at: found.doubt(names.get(at, at)) for at in usable}
     return Trusted(
@@ -108,7 +109,8 @@ def _alone(candidates: list[Candidate], connect: Callable[[str], EtcdClient]) ->
     for each in candidates:
         if each.endpoint:
             with suppress(ClientError), connect(each.endpoint) as client:
-                yield from [each.name] * (len(client.members(local=True)) == 1)
+                if len(client.members(local=True)) == 1:
+                    yield each.name
 
 
 def _brief(access: Access, endpoint: str, token: str) -> EtcdClient:

@@ -13,6 +13,7 @@ from typing import Final, TypeVar
 
 from conclave import progress
 from conclave.cluster.backups import catalogue
+from conclave.cluster.backups.archive import Archive
 from conclave.cluster.backups.changes.bookmark import Bookmark, read_bookmark
 from conclave.cluster.backups.changes.layout import (
     FOLDER,
@@ -33,7 +34,6 @@ from conclave.cluster.backups.histories.reader import Reader, facts_of
 from conclave.cluster.backups.histories.survey import histories_in, missing_end
 from conclave.cluster.backups.label import BACKUP_NAME, ENVELOPE_SUFFIX, Backup
 from conclave.cluster.backups.record import home_id, write_verification
-from conclave.cluster.backups.shelf import Shelf
 from conclave.cluster.backups.shortfall import known_shortfall
 from conclave.cluster.backups.snapshots.contents import Contents, contents_of
 from conclave.cluster.backups.state import fetching
@@ -41,6 +41,7 @@ from conclave.cluster.backups.verification.orphans import orphan_problems
 from conclave.cluster.backups.verification.trial import failure_of
 from conclave.cluster.model.backup import Problem, StartedState, Verification
 from conclave.cluster.model.errors import BadRequest, NotExact
+from conclave.cluster.model.hints import command, either
 from conclave.cluster.times.lookup import time_text
 from conclave.node.errors import ConfigError
 from conclave.node.storage.restore import summary_if_restorable
@@ -63,19 +64,20 @@ def verify(
     own = catalogue.directory_of(cluster, data)
     if not (place := location or own):
         text = f"cluster {cluster!r} has no scheduled backups"
-        raise BadRequest(text, hint=catalogue.WITHOUT_DIRECTORY.replace(" ls ", " verify "))
+        hint = either(command("snapshot.verify", "DIR"), catalogue.ADD_SCHEDULE)
+        raise BadRequest(text, hint=hint)
     began_s, destination = time.time(), destination_at(place)
     saved = read_bookmark(data, destination.location, None)  # first, so that the list has it
     known = known_shortfall(cluster, data, destination.location)
     with fetching(place, directory):
-        shelf = Shelf(destination)
-        is_checked = _recordings_of(shelf, None if location else cluster, known.writer)
-        orphans = orphan_problems(shelf, cluster, data, is_checked)
-        result = _Check(shelf, Identity(identity), data, directory).run(
+        archive = Archive(destination)
+        is_checked = _recordings_of(archive, None if location else cluster, known.writer)
+        orphans = orphan_problems(archive, cluster, data, is_checked)
+        result = _Check(archive, Identity(identity), data, directory).run(
             None if location else cluster, saved, orphans
         )
-        if own_backups := [each for each in shelf.backups if each.label.writer == known.writer]:
-            result["unsaved"] = known.lack(shelf.reach(own_backups[-1])) or ""
+        if own_backups := [each for each in archive.backups if each.label.writer == known.writer]:
+            result["unsaved"] = known.lack(archive.reach(own_backups[-1])) or ""
     result |= {"time": time_text(began_s), "ms": (time.time() - began_s) * 1e3}
     if destination.location == own:
         with suppress(OSError):  # the cluster was wiped, or belongs to another user
@@ -83,11 +85,11 @@ def verify(
     return result
 
 
-def _recordings_of(shelf: Shelf, cluster: str | None, writer: str) -> Callable[[str], bool]:
+def _recordings_of(archive: Archive, cluster: str | None, writer: str) -> Callable[[str], bool]:
     """Chooses those of one cluster of this machine, or all."""
     if cluster is None:
         return lambda _: True
-    writers = {writer, *(e.label.writer for e in shelf.backups if e.label.home == home_id())}
+    writers = {writer, *(e.label.writer for e in archive.backups if e.label.home == home_id())}
     prefixes = tuple(recording_prefix(cluster, each) for each in writers)
     return lambda name: name.startswith(prefixes)
 
@@ -95,8 +97,13 @@ def _recordings_of(shelf: Shelf, cluster: str | None, writer: str) -> Callable[[
 class _Check:
     """One verification. The methods may raise `OSError` and `NoKey`."""
 
-    def __init__(self, shelf: Shelf, identity: Identity, data: Path, directory: Path) -> None:
-        self._shelf, self._identity, self._data, self._directory = shelf, identity, data, directory
+    def __init__(self, archive: Archive, identity: Identity, data: Path, directory: Path) -> None:
+        self._archive, self._identity, self._data, self._directory = (
+            archive,
+            identity,
+            data,
+            directory,
+        )
         self._problems: dict[str, str] = {}
         self._read: set[ChangeFile] = set()
         self._replays = self._encrypted = 0
@@ -106,14 +113,14 @@ class _Check:
         self, cluster: str | None, saved: Bookmark | None, orphans: list[Problem]
     ) -> Verification:
         """Check the backups of one cluster of this machine, or all."""
-        shelf = self._shelf
+        archive = self._archive
         own = cluster, home_id()
         backups = [
-            e for e in shelf.backups if not cluster or (e.label.cluster, e.label.home) == own
+            e for e in archive.backups if not cluster or (e.label.cluster, e.label.home) == own
         ]
         self._check_labels(cluster)
         if not (backups or self._problems or orphans):
-            text = f"there are no scheduled backups in {shelf.destination.location}"
+            text = f"there are no scheduled backups in {archive.destination.location}"
             raise BadRequest(text, hint="check the path, and that the files have their own names")
         for source in dict.fromkeys((each.label.cluster, each.label.home) for each in backups):
             self._check_cluster([e for e in backups if (e.label.cluster, e.label.home) == source])
@@ -121,15 +128,15 @@ class _Check:
         for recording in sorted(recordings):
             self._check_files(recording)
             if self._gaps(recording, backups, saved):  # a deletion or a new file may explain them
-                shelf.changes(recording, again=True)
-                self._problems |= self._gaps(recording, Shelf(shelf.destination).backups, saved)
+                archive.changes(recording, again=True)
+                self._problems |= self._gaps(recording, Archive(archive.destination).backups, saved)
         problems: list[Problem] = [{"path": p, "text": t} for p, t in self._problems.items()]
         return {
-            "directory": shelf.destination.location,
+            "directory": archive.destination.location,
             "time": "",
             "problems": [*problems, *orphans][:PROBLEMS_MAX],
             "snapshots": len(backups),
-            "change_files": sum(len(current(shelf.changes(each))) for each in recordings),
+            "change_files": sum(len(current(archive.changes(each))) for each in recordings),
             "replays": self._replays,
             "started": self._started,
             "unsaved": "",
@@ -140,29 +147,29 @@ class _Check:
 
     def _check_labels(self, cluster: str | None) -> None:
         """Find the backups that no list shows any more."""
-        shelf, labelled = self._shelf, {each.label.name for each in self._shelf.backups}
-        clusters = {each.label.cluster for each in shelf.backups}
-        for name in sorted(shelf.sizes.keys() - labelled):
+        archive, labelled = self._archive, {each.label.name for each in self._archive.backups}
+        clusters = {each.label.cluster for each in archive.backups}
+        for name in sorted(archive.sizes.keys() - labelled):
             # A copy that the user has renamed may have the form of a name, and another cluster's.
             parts = BACKUP_NAME.fullmatch(name)
             is_backup = parts and (
                 parts[1] == cluster if cluster else parts[1] in clusters or not clusters
             )
             is_decrypted = f"{name}{encryption.SUFFIX}" in labelled
-            if is_backup and not is_decrypted and name in shelf.destination.sizes():
+            if is_backup and not is_decrypted and name in archive.destination.sizes():
                 is_encrypted = name.endswith(encryption.SUFFIX)
                 label = f"its label {name}{ENVELOPE_SUFFIX}" if is_encrypted else "its label"
-                path = shelf.path_of(name)
+                path = archive.path_of(name)
                 self._problems[path] = f"{path} is corrupt: {label} is missing or unreadable"
 
     def _strays(self, recordings: set[str]) -> Iterator[str]:
         """Find what was renamed or unpacked, and so may leave the end of the changes missing."""
-        shelf = self._shelf
-        for name in shelf.recordings():
+        archive = self._archive
+        for name in archive.recordings():
             if not RECORDING.fullmatch(name):
                 yield f"{self._folder(name)} is ignored, because of its name"
             elif name in recordings:
-                for each in sorted(shelf.destination.sizes(f"{FOLDER}/{name}")):
+                for each in sorted(archive.destination.sizes(f"{FOLDER}/{name}")):
                     if not NAME.fullmatch(each) and not each.startswith("."):
                         yield f"{self._folder(name)}/{each} is ignored, because of its name"
 
@@ -177,26 +184,26 @@ class _Check:
                 self._compare(*previous, backup, checked[1])
             previous = backup, checked[0]
         del previous, checked  # frees their disk space
-        self._check_end(histories_in(self._shelf, backups)[-1])
+        self._check_end(histories_in(self._archive, backups)[-1])
         if self._identity.path or not backups[-1].file_sha256:
             self._start_newest(backups)
 
     def _check_end(self, history: History) -> None:
-        if text := missing_end(self._shelf, history):
+        if text := missing_end(self._archive, history):
             self._problems[self._folder(history.label.recording)] = text
 
     def _check_snapshot(self, backup: Backup) -> tuple[SnapshotFile, Contents] | None:
         if backup.file_sha256 and not self._identity.path:
             self._encrypted += 1
-            self._shelf.check_encrypted(backup)
+            self._archive.check_encrypted(backup)
             return None
-        snapshot = self._shelf.snapshot(backup, self._identity, self._directory)
+        snapshot = self._archive.snapshot(backup, self._identity, self._directory)
         summary_if_restorable(snapshot)
         return snapshot, contents_of(snapshot)
 
     def _compare(self, old: Backup, base: SnapshotFile, new: Backup, wanted: Contents) -> None:
         revision = new.label.revision
-        if not old.label.revision < revision <= self._shelf.reach(old):
+        if not old.label.revision < revision <= self._archive.reach(old):
             return  # the changes were thinned out, or `_gaps` finds what is missing
         replay = self._replay(old, base, Until(revision))
         found = contents_of(replay.write(self._directory))
@@ -210,7 +217,7 @@ class _Check:
 
     def _start_newest(self, backups: list[Backup]) -> None:
         """The damage that refuses the newest state is a problem of its own."""
-        reader = Reader(self._shelf, backups, None, self._identity, self._directory)
+        reader = Reader(self._archive, backups, None, self._identity, self._directory)
         try:
             self._start(*reader.read(Asked()))
         except NotExact as refusal:
@@ -218,14 +225,14 @@ class _Check:
                 with suppress(NotExact, NoKey):
                     self._start(*reader.read(Asked(each["revision"], None, each["history"])))
         for name, text in reader.holdings.damaged.items():
-            if os.path.basename(name) in self._shelf.destination.sizes(os.path.dirname(name)):
-                self._problems.setdefault(self._shelf.path_of(name), text)
+            if os.path.basename(name) in self._archive.destination.sizes(os.path.dirname(name)):
+                self._problems.setdefault(self._archive.path_of(name), text)
 
     def _start(self, plan: Plan, state: SnapshotFile, replay: Replay) -> None:
         contents = contents_of(state)
         if failure := failure_of(state, contents, self._data, self._directory):
             text = f"a cluster with {plan.span.snapshot.path} and its changes {failure}"
-            self._problems[self._shelf.destination.location] = text
+            self._problems[self._archive.destination.location] = text
         else:
             self._started.append({**facts_of(plan, replay), "keys": contents.keys})
 
@@ -233,7 +240,7 @@ class _Check:
         """It ends in silence before a damaged file, which is a problem of its own."""
 
         def batches() -> Iterator[Batch]:
-            for file in self._shelf.after(backup):
+            for file in self._archive.after(backup):
                 if (found := self._batches_of(file)) is None:
                     return
                 yield from found
@@ -242,17 +249,19 @@ class _Check:
 
     def _batches_of(self, file: ChangeFile) -> Iterator[Batch] | None:
         self._read.add(file)
-        return self._noting(self._shelf.path_of(file.name), self._check_file, file)
+        return self._noting(self._archive.path_of(file.name), self._check_file, file)
 
     def _check_file(self, file: ChangeFile) -> Iterator[Batch] | None:
         if file.is_encrypted and not self._identity.path:
             self._encrypted += 1
-            self._shelf.stored(file)
+            self._archive.stored(file)
             return None
-        return self._shelf.batches(file, self._identity)
+        return self._archive.batches(file, self._identity)
 
     def _check_files(self, recording: str) -> None:
-        files = [each for each in current(self._shelf.changes(recording)) if each not in self._read]
+        files = [
+            each for each in current(self._archive.changes(recording)) if each not in self._read
+        ]
         for number, file in enumerate(files):
             progress.report("verifying the changes", number, len(files))
             self._batches_of(file)
@@ -261,7 +270,7 @@ class _Check:
         self, recording: str, backups: list[Backup], saved: Bookmark | None
     ) -> dict[str, str]:
         """Files are deleted from the beginning, up to a snapshot. Any other file is missed."""
-        files, folder = current(self._shelf.changes(recording)), self._folder(recording)
+        files, folder = current(self._archive.changes(recording)), self._folder(recording)
         revisions = [each.label.revision for each in backups if each.label.recording == recording]
         spans = [(a.last, b.after) for a, b in pairwise(files) if not b.follows(a)]
         if files and (earlier := [each for each in revisions if each < files[0].after]):
@@ -278,7 +287,7 @@ class _Check:
         }
 
     def _folder(self, recording: str) -> str:
-        return self._shelf.path_of(f"{FOLDER}/{recording}")
+        return self._archive.path_of(f"{FOLDER}/{recording}")
 
     def _noting(self, path: str, check: Callable[[T], R], file: T) -> R | None:
         """None = the file is damaged, or the schedule has deleted it."""
@@ -289,7 +298,7 @@ class _Check:
         except ConfigError as error:
             self._problems[path] = str(error)
         except OSError as error:
-            if error.errno != EIO or self._shelf.destination.path is None:
+            if error.errno != EIO or self._archive.destination.path is None:
                 raise
             self._problems[path] = f"cannot read {path}: {error.strerror}"
         return None

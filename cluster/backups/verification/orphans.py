@@ -13,6 +13,7 @@ from shlex import quote
 from typing import Final, NamedTuple
 
 from conclave import progress
+from conclave.cluster.backups.archive import Archive
 from conclave.cluster.backups.catalogue import age_ms
 from conclave.cluster.backups.changes.bookmark import read_bookmark
 from conclave.cluster.backups.changes.layout import (
@@ -23,10 +24,10 @@ from conclave.cluster.backups.changes.layout import (
     recording_prefix,
 )
 from conclave.cluster.backups.record import read_record, writer_id
-from conclave.cluster.backups.shelf import Shelf
 from conclave.cluster.backups.shortfall import scheduled_location
 from conclave.cluster.directories.known_clusters import describe
 from conclave.cluster.model.backup import Problem
+from conclave.cluster.model.hints import command
 
 LOOK_S: Final = 1.0
 SETTLE_S: Final = 3.0
@@ -47,17 +48,17 @@ class Orphans(NamedTuple):
 
 
 def orphan_problems(
-    shelf: Shelf, cluster: str, data: Path, is_checked: Callable[[str], bool]
+    archive: Archive, cluster: str, data: Path, is_checked: Callable[[str], bool]
 ) -> list[Problem]:
     """`is_checked` chooses among the recordings. Raises `OSError`."""
-    location = shelf.destination.location
+    location = archive.destination.location
 
-    def look(shelf: Shelf) -> dict[str, Orphans]:
-        names = filter(is_checked, filter(RECORDING.fullmatch, shelf.recordings()))
-        found = {name: each for name in sorted(names) if (each := _orphans(shelf, name)).files}
+    def find(archive: Archive) -> dict[str, Orphans]:
+        names = filter(is_checked, filter(RECORDING.fullmatch, archive.recordings()))
+        found = {name: each for name in sorted(names) if (each := _orphans(archive, name)).files}
         return {k: v for k, v in found.items() if not _awaits_snapshot(k, cluster, data, location)}
 
-    found, began_s = look(shelf), time.monotonic()
+    found, began_s = find(archive), time.monotonic()
     changed_s = began_s
     while found:
         is_young = any(each.are_all and _is_young(name) for name, each in found.items())
@@ -67,19 +68,19 @@ def orphan_problems(
             break
         progress.report("waiting for the schedule", round(time.monotonic() - began_s), 0)
         time.sleep(LOOK_S)
-        before, found = found, look(Shelf(shelf.destination))
+        before, found = found, find(Archive(archive.destination))
         found = {name: each for name, each in found.items() if name in before}
         for name, each in [*found.items()]:
             if len(each.files) < len(before[name].files):
                 changed_s = time.monotonic()
             elif each.files[-1].last > before[name].files[-1].last and _is_young(name):
                 del found[name]  # its supervisor runs, and the snapshot is large
-    return [_problem(shelf, name, each) for name, each in found.items()]
+    return [_problem(archive, name, each, cluster) for name, each in found.items()]
 
 
-def _orphans(shelf: Shelf, recording: str) -> Orphans:
-    files = [each for each in current(shelf.changes(recording)) if each.last > each.after]
-    labels = [each.label for each in shelf.backups if each.label.recording == recording]
+def _orphans(archive: Archive, recording: str) -> Orphans:
+    files = [each for each in current(archive.changes(recording)) if each.last > each.after]
+    labels = [each.label for each in archive.backups if each.label.recording == recording]
     if not labels:
         return Orphans(files, are_all=True)
     first = min(labels, key=lambda label: label.revision)
@@ -108,14 +109,15 @@ def _is_young(recording: str) -> bool:
     return (age_ms(_beginning(recording)) or 0) < YOUNG_MS
 
 
-def _problem(shelf: Shelf, recording: str, orphans: Orphans) -> Problem:
-    folder, location = shelf.path_of(f"{FOLDER}/{recording}"), shelf.destination.location
+def _problem(archive: Archive, recording: str, orphans: Orphans, cluster: str) -> Problem:
+    folder, location = archive.path_of(f"{FOLDER}/{recording}"), archive.destination.location
     first, last = orphans.files[0], orphans.files[-1]
     what = "that folder" if orphans.are_all else f"its files up to the number {last.number:08}"
+    verify = command("snapshot.verify", location).on(cluster)
     return {
         "path": f"{folder}/*-{first.after}-*",
         "text": f"no snapshot leads to the changes in {folder}: "
         f"revisions {first.after + 1} to {last.last}",
         "hint": f"put back their snapshot; or, to give them up, move {what} out of "
-        f"{quote(shelf.path_of(FOLDER))}; then conclave snapshot verify {quote(location)}",
+        f"{quote(archive.path_of(FOLDER))}; then {verify}",
     }

@@ -13,14 +13,11 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from conclave.cluster.directories.missing import unused_name
 from conclave.cluster.host.ownership import inner_folder
-from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.resources import aside
 from conclave.cluster.resources.aside import RESCUED
 from conclave.cluster.settings.config import ClusterPaths
 from conclave.cluster.stores.contents.scratch import Scratch
-from conclave.wording import command_for
 
 DELETED: Final = " (deleted)"
 MAIN_FILES: Final = ("MANIFEST-*", "member/snap/db", "member/wal/*.wal")
@@ -54,13 +51,3 @@ def rescue(paths: ClusterPaths, node: str, pid: int) -> None:
         # The process has newer data than the copy of an earlier attempt.
         shutil.rmtree(paths.folder(node) / RESCUED, ignore_errors=True)
         aside.move(copy.parent, paths.folder(node) / RESCUED)
-
-
-def hint_before_restart(status: StatusDocument) -> str:
-    """The way to a new supervisor if a stop would lose data; "" = a restart is safe."""
-    paths = ClusterPaths(Path(status["directory"]), Path())
-    live = [node for node in status["nodes"] if node["pid"]]
-    if not any(endangered_files(node["pid"] or 0, paths.database(node["name"])) for node in live):
-        return ""
-    save = command_for(status["cluster"], "snapshot save FILE")
-    return f"{save}, then conclave up -c {unused_name()} --from-snapshot FILE"

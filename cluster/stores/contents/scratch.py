@@ -19,6 +19,7 @@ from conclave.cluster.host.accounts import other_owner
 from conclave.cluster.host.ownership import FOLDER_MODE, inner_folder, is_foreign, not_ours
 from conclave.cluster.host.refusal import FULL, refusal
 from conclave.cluster.model.errors import ClusterError
+from conclave.cluster.model.hints import REPETITION, Hint, again, command, then
 from conclave.cluster.settings.config import ClusterPaths
 
 PREFIX: Final = ".scratch-"
@@ -108,11 +109,14 @@ def disk_refusal(error: OSError, paths: ClusterPaths) -> ClusterError:
     """The error of an operation for an error of the file system."""
     failure = refusal(error, paths.data)
     if error.errno in FULL:
-        failure.hint = (
+        failure.advice = Hint(
             f"free as much space on the disk of {paths.data} as the stores of all nodes and two "
-            "more need (conclave doctor lists old data)"
+            "more need (",
+            command("doctor"),
+            " lists old data)",
         )
-    failure.hint += ", then run the command again"
+    if not any(each.method == REPETITION for each in failure.advice.commands):
+        failure.advice = then(failure.advice, again())
     return failure
 
 

@@ -13,17 +13,16 @@ from conclave.cluster.engine.external.description import described_in
 from conclave.cluster.host.accounts import is_trusted
 from conclave.cluster.model.document import NodeDocument, StatusDocument
 from conclave.cluster.model.errors import BadRequest, Conflict
+from conclave.cluster.model.hints import command
 from conclave.cluster.model.names import node_number
 from conclave.cluster.resources.ports import recall
 from conclave.cluster.settings.config import ClusterPaths, load
 from conclave.cluster.stores.contents.readings import Readings
 from conclave.cluster.stores.contents.scratch import disk_refusal
-from conclave.cluster.stores.contents.survivor import NewestBackup
 from conclave.cluster.stores.formats.interface import Changing, Stores
 from conclave.node.client.etcd_client import EtcdClient
 from conclave.node.errors import ConfigError
 from conclave.store.errors import StoreError
-from conclave.wording import command_for
 
 
 class Site:
@@ -44,8 +43,6 @@ class Site:
         """The supervisor has copied the stores of such a cluster into the nodes' directories."""
         if self.connected:
             self.identity = self.connected.identity()
-        self.backup: NewestBackup | None = None
-        """The newest one, if a recovery has looked for it."""
         self.status = status
         self.token = token
         self.readings = Readings()
@@ -69,7 +66,7 @@ class Site:
                 program = running
         ports = recall(self.paths.peer_ports)
         if ports is None:
-            raise Conflict(f"{self.paths.peer_ports} is missing", hint=self.command("up"))
+            raise Conflict(f"{self.paths.peer_ports} is missing", hint=command("up"))
         host, names = self.config.host, self.identity.names
         return EtcdStores(
             program, {name: f"http://{host}:{ports[node_number(name) - 1]}" for name in names}
@@ -85,10 +82,6 @@ class Site:
         assert self.status is not None
         return open_client(self.status, [node["client"]], token=self.token, timeout_s=timeout_s)
 
-    def command(self, words: str) -> str:
-        """A command line for this cluster."""
-        return command_for(self.config.name, words)
-
     @contextmanager
     def explaining(self) -> Iterator[None]:
         """Turn the errors of files and stores into a `ClusterError`."""
@@ -98,8 +91,8 @@ class Site:
             raise BadRequest(str(error), hint="use another backup") from error
         except Changing as error:
             text = f"cannot copy {error}, because its node keeps writing"
-            raise Conflict(text, hint=self.command("status")) from error
+            raise Conflict(text, hint=command("status")) from error
         except StoreError as error:
-            raise Conflict(str(error), hint=self.command("doctor")) from error
+            raise Conflict(str(error), hint=command("doctor")) from error
         except OSError as error:
             raise disk_refusal(error, self.paths) from error

@@ -14,6 +14,7 @@ from conclave.cluster.directories.space import keeping_reserve
 from conclave.cluster.members.changes.change import Changes
 from conclave.cluster.model.document import NodeDocument
 from conclave.cluster.model.errors import BadRequest
+from conclave.cluster.model.hints import Hint, command
 from conclave.cluster.model.node_choice import objections
 from conclave.cluster.model.state import State
 from conclave.cluster.resources import aside
@@ -70,7 +71,6 @@ def survey(site: Site) -> Survey:
         ),
         keeps_learners=site.config.engine == "conclave",
         are_copies=site.connected is not None,
-        backup=site.backup,
     )
 
 
@@ -222,7 +222,7 @@ def source_in(site: Site, place: Path) -> Source:
     if chosen is None:
         raise BadRequest(
             f"the directory {place} has no readable store of the engine {site.config.engine}",
-            hint=f"use a snapshot file, or a directory that {site.command('doctor')} lists",
+            hint=Hint("use a snapshot file, or a directory that ", command("doctor"), " lists"),
         )
     snapshot = export_store(site, Path(chosen))
     return Source(chosen, snapshot, snapshot.summary(), list(doubt(chosen, stores[chosen])))

@@ -11,20 +11,20 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from conclave.cluster.model.hints import Hint, again, command
 from conclave.cluster.model.quorum import quorum_of
 from conclave.cluster.model.recovery import NodeData, RecoveryPlan
 from conclave.cluster.model.state import LIVE, State
 from conclave.cluster.resources.aside import TakenDisks, restore_command
 from conclave.cluster.stores.contents.agreement import disputes, is_unchecked
 from conclave.cluster.stores.formats.interface import Contents
-from conclave.wording import command_for
 
 READABLE: Final = frozenset({"intact", "unverified", "corrupt"})
 VOTING: Final = frozenset({"intact", "corrupt", "empty"})
 """A node can start with such a store, and vote."""
 CHOOSE: Final = (
     "to keep the data of one member, stop the others, rename the directory 'member' in their data "
-    "directories, and run the command again"
+    f"directories, and {again()}"
 )
 
 
@@ -32,8 +32,9 @@ class NewestBackup(NamedTuple):
     """The newest state in the scheduled backups."""
 
     revision: int
-    command: str
-    """Restores it."""
+    restore: Hint
+    age: str
+    """A sentence."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -115,21 +116,27 @@ def plan(survey: Survey) -> RecoveryPlan:
     if not (needed or survey.running) and survey.leaving and staying == 1:
         needed, reason = True, "a removal was interrupted, and the last voter may not know of it"
     survivor = choose(survey.stores) if needed else None
-    instead, warnings = [], []
+    instead: list[Hint] = []
+    warnings: list[str] = []
     why = _why(survey.stores, survivor) if survivor else ""
     if survivor and survey.are_copies and (texts := [*disputes(survey.stores, survivor)]):
         survivor, why = None, texts[0]
-        instead, warnings = [restore_command("FILE", survey.cluster)], [CHOOSE]
+        instead, warnings = _restore_of_backup(survey)
+        warnings.append(CHOOSE)
     elif survivor:
         warnings = [*_losses(survey, survivor), *member_changes(survey)]
     elif needed:
-        instead = [restore_command(_other_data(survey), survey.cluster)]
+        if place := _other_data(survey):
+            instead = [command("snapshot.restore", str(place))]
+        else:
+            instead, warnings = _restore_of_backup(survey)
         if survey.taken_disks:
-            warnings = list(_other_sources(survey))
+            warnings += _other_sources(survey)
         elif survey.has_set_aside:
-            warnings = ["without a backup, restore the older data that conclave doctor lists"]
+            doctor = command("doctor").on(survey.cluster)
+            warnings.append(f"without a backup, restore the older data that {doctor} lists")
     else:
-        instead = [command_for(survey.cluster, words) for words in _repairs(survey)]
+        instead = list(_repairs(survey))
         intact = choose(survey.stores)
         warnings = list(disputes(survey.stores, intact)) if intact else []
     return {
@@ -140,8 +147,16 @@ def plan(survey: Survey) -> RecoveryPlan:
         "survivor": survivor,
         "why": why,
         "warnings": warnings,
-        "instead": instead,
+        "instead": [str(each.on(survey.cluster)) for each in instead],
     }
+
+
+def _restore_of_backup(survey: Survey) -> tuple[list[Hint], list[str]]:
+    """The commands and the warnings of a plan. Scripts run its commands, so the age of the backup
+    is a warning and not a comment."""
+    if survey.backup is None:
+        return [command("snapshot.restore", "FILE")], []
+    return [survey.backup.restore], [survey.backup.age]
 
 
 def member_changes(survey: Survey) -> Iterator[str]:
@@ -164,13 +179,12 @@ def doubt(name: str, contents: Contents) -> Iterator[str]:
         yield f"{name} is the last resort, and may have wrong values: {contents.detail}"
 
 
-def _other_data(survey: Survey) -> Path | str:
-    """The directory of the taken disks or the newest foreign store, or else a placeholder for a
-    backup."""
+def _other_data(survey: Survey) -> Path | None:
+    """The directory of the taken disks, or else of the newest foreign store."""
     voters = [node.name for node in survey.nodes if not node.learner]
     if survey.taken_disks and survey.taken_disks.has_every_write(voters):
         return survey.taken_disks.place
-    return (not survey.are_copies and _newest_foreign(survey)) or "FILE"
+    return None if survey.are_copies else _newest_foreign(survey)
 
 
 def _newest_foreign(survey: Survey) -> Path | None:
@@ -180,9 +194,11 @@ def _newest_foreign(survey: Survey) -> Path | None:
 
 
 def _why(stores: Mapping[str, Contents], survivor: str) -> str:
-    unchecked = " (no other store can confirm its data)" * is_unchecked(stores, survivor)
     among = "the intact stores" if stores[survivor].condition == "intact" else "all"
-    return f"its log is the most up to date of {among}{unchecked}"
+    why = f"its log is the most up to date of {among}"
+    if is_unchecked(stores, survivor):
+        return f"{why} (no other store can confirm its data)"
+    return why
 
 
 def _losses(survey: Survey, survivor: str) -> Iterator[str]:
@@ -194,14 +210,15 @@ def _losses(survey: Survey, survivor: str) -> Iterator[str]:
             f"{contents.index}: writes in between are lost, even acknowledged ones"
         )
         if survey.has_set_aside and not survey.taken_disks:
-            yield "data that was set aside may have these writes; conclave doctor lists it"
+            doctor = command("doctor").on(survey.cluster)
+            yield f"data that was set aside may have these writes; {doctor} lists it"
     else:
         yield f"a write that never reached {survivor} may be lost, even an acknowledged one"
     highest = contents.revision or contents.revision_max
     if survey.backup and 0 < highest < survey.backup.revision:
         yield (
             f"a backup is newer: it has revision {survey.backup.revision}, and {survivor} at most "
-            f"{highest}; to use it instead: {survey.backup.command}"
+            f"{highest}; to use it instead: {survey.backup.restore.on(survey.cluster)}"
         )
     yield from disputes(survey.stores, survivor)
     yield from _other_sources(survey)
@@ -224,20 +241,20 @@ def _other_sources(survey: Survey) -> Iterator[str]:
         yield f"the disks that kill has set aside may have more writes; to use them: {restore}"
 
 
-def _repairs(survey: Survey) -> Iterator[str]:
+def _repairs(survey: Survey) -> Iterator[Hint]:
     """The commands that make a cluster with a quorum healthy."""
     able = [node for node in survey.nodes if node.contents.condition in VOTING]
     if survey.has_faults:
-        yield "heal"
+        yield command("heal")
     elif paused := [node.name for node in survey.nodes if node.state is State.PAUSED]:
-        yield f"resume {' '.join(paused)}"
+        yield command("resume", *paused)
     if not survey.running:
-        yield "up"
+        yield command("up")
     elif down := [node.name for node in able if node.state not in LIVE]:
-        yield f"start {' '.join(down)}"
+        yield command("start", *down)
     sound = ("intact", "empty")
     if broken := [node.name for node in survey.nodes if node.contents.condition not in sound]:
-        yield f"replace {' '.join(broken)}"
+        yield command("replace", *broken)
 
 
 def _row(node: NodeFacts) -> NodeData:

@@ -37,6 +37,7 @@ from conclave.cluster.engine.etcd_log import (
 from conclave.cluster.host.log_file import last_lines
 from conclave.cluster.kubernetes.protobuf import Fields
 from conclave.cluster.model.errors import ClusterError
+from conclave.cluster.model.hints import command
 from conclave.cluster.settings.config import Identity
 from conclave.cluster.stores.formats.interface import Contents, copy_unchanged
 from conclave.node.errors import ConfigError
@@ -146,21 +147,21 @@ class EtcdStores:
     def _restore(
         self, file: Path, directory: Path, name: str, peers: Mapping[str, str], token: str
     ) -> None:
-        command = [
+        words = [
             find_etcdutl(self._etcd),
             *("snapshot", "restore", str(file), "--skip-hash-check"),
             *_member_flags(directory, name, peers),
             f"--initial-cluster-token={token}",
         ]
         directory.parent.mkdir(mode=0o700, exist_ok=True)
-        _run(command, directory.parent)
+        _run(words, directory.parent)
 
     def _apply(self, state: SnapshotFile, requests: Sequence[bytes], scratch: Path) -> SnapshotFile:
         """Return the database after these requests."""
         directory = scratch / "alone"
         self._restore(Path(state.name), directory, "alone", ALONE, "alone")
         last = append_entries(directory, requests)
-        command = [
+        words = [
             self._etcd,
             *_member_flags(directory, "alone", ALONE),
             f"--listen-peer-urls={ALONE['alone']}",
@@ -169,7 +170,7 @@ class EtcdStores:
             "--quota-backend-bytes=-1",  # no quota
         ]
         # etcd may record an index before its entry's effects, so wait for the next entry.
-        _run(command, scratch, until=lambda: applied_index(directory) > last)
+        _run(words, scratch, until=lambda: applied_index(directory) > last)
         return SnapshotFile.at(directory / DATABASE)
 
 
@@ -272,9 +273,7 @@ def _member_flags(directory: Path, name: str, peers: Mapping[str, str]) -> list[
     ]
 
 
-def _run(
-    command: Sequence[str], directory: Path, until: Callable[[], bool] = lambda: False
-) -> None:
+def _run(words: Sequence[str], directory: Path, until: Callable[[], bool] = lambda: False) -> None:
     """Run a program to its end, or until a condition holds.
 
     Raises:
@@ -286,7 +285,7 @@ def _run(
         mask = signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGINT, signal.SIGTERM})
         try:
             process = subprocess.Popen(
-                command,
+                words,
                 cwd=directory,
                 env={
                     name: text for name, text in os.environ.items() if not name.startswith("ETCD")
@@ -300,11 +299,11 @@ def _run(
             ending.callback(process.kill)
         finally:
             signal.pthread_sigmask(signal.SIG_SETMASK, mask)
-        _wait(process, Path(command[0]).name, until)
+        _wait(process, Path(words[0]).name, until)
     if process.returncode and not until():
         raise ClusterError(
-            f"{command[0]} failed with status {process.returncode}",
-            hint="conclave doctor",
+            f"{words[0]} failed with status {process.returncode}",
+            hint=command("doctor"),
             data={"log": last_lines(log, 20)},
         )
 

@@ -3,8 +3,10 @@
 import asyncio
 from types import SimpleNamespace
 
+from conclave.cluster.methods.cluster import Wait
+from conclave.cluster.methods.nodes import Kill, Start
 from conclave.cluster.model.service_settings.settings import ServiceSettings
-from conclave.cluster.stores.caches import restart_caches
+from conclave.cluster.stores.replacement import restart_caches
 
 
 def test_only_caches_start_again_and_one_after_the_other():
@@ -13,17 +15,18 @@ def test_only_caches_start_again_and_one_after_the_other():
         SimpleNamespace(settings=ServiceSettings(name=name, run=("true",), caches=caches), port=1)
         for name, caches in rows.items()
     ]
-    called = []
+    sent = []
 
-    async def call(method, params):
-        called.append((method, params.get("nodes") or params["condition"]))
-        return {}
+    async def send(params):
+        sent.append(params)
 
-    assert asyncio.run(restart_caches(services, call)) == ["apiserver", "scheduler"]
-    assert called == [
-        ("kill", ["apiserver", "scheduler"]),
-        ("start", ["apiserver"]),
-        ("wait", "service apiserver=running"),
-        ("start", ["scheduler"]),
-        ("wait", "service scheduler=running"),
+    restarted = asyncio.run(restart_caches(services, SimpleNamespace(send=send)))
+
+    assert restarted == ["apiserver", "scheduler"]
+    assert sent == [
+        Kill(nodes=("apiserver", "scheduler")),
+        Start(nodes=("apiserver",)),
+        Wait(condition="service apiserver=running", timeout_ms=120_000),
+        Start(nodes=("scheduler",)),
+        Wait(condition="service scheduler=running", timeout_ms=120_000),
     ]

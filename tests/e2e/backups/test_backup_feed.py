@@ -4,9 +4,9 @@ import time
 
 import pytest
 
+from conclave.cluster.backups.archive import Archive
 from conclave.cluster.backups.destination.directory import Directory
 from conclave.cluster.backups.destination.encryption import Identity
-from conclave.cluster.backups.shelf import Shelf
 from conclave.node.client.etcd_client import EtcdClient
 from conclave.node.proto import rpc
 from tests.e2e.conftest import ENGINES
@@ -44,9 +44,9 @@ def test_lease_that_ends_between_two_polls_has_its_ttl(home, client, tmp_path):
     ttls[client.lease_grant(77)] = 77
     flush(home)
 
-    shelf = Shelf(Directory(tmp_path / "backups"))
-    files = shelf.after(shelf.backups[0])
-    batches = [batch for each in files for batch in shelf.batches(each, Identity(None))]
+    archive = Archive(Directory(tmp_path / "backups"))
+    files = archive.after(archive.backups[0])
+    batches = [batch for each in files for batch in archive.batches(each, Identity(None))]
     assert {lease: ttl_s for each in batches for lease, ttl_s in each.granted.items()} == ttls
 
 

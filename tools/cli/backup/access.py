@@ -8,7 +8,7 @@ from dataclasses import replace
 from typing import Any
 
 from conclave.cluster.model.errors import WaitTimeout
-from conclave.cluster.model.hints import AS_ROOT
+from conclave.cluster.model.hints import AS_ROOT, Hint, again, either
 from conclave.cluster.operations.access import Access
 from conclave.node.client.etcd_client import CallFailed
 from conclave.tools.cli.framework.chosen_cluster import connect, status_after_election
@@ -50,7 +50,8 @@ def accessing_snapshot(session: Session, options: Mapping[str, Any]) -> Iterator
             if not error.text.endswith("permission denied"):  # etcd 3.5 has no status for it
                 raise
             cause, data = "a snapshot requires the role root", {"grpc_status": error.status}
-            raise Failure(error.text, cause=cause, hint=str(AS_ROOT), data=data) from error
+            raise Failure(error.text, cause=cause, hint=AS_ROOT, data=data) from error
         except WaitTimeout as error:
-            error.hint = f"{status_command(options)}, or rerun the command with a longer --timeout"
+            wait_longer = Hint(again(), ", with a longer --timeout")
+            error.advice = either(status_command(options), wait_longer)
             raise

@@ -18,6 +18,7 @@ from conclave.cluster.entry.operations import Operations
 from conclave.cluster.keys import jobs
 from conclave.cluster.methods.data import RestoreKeys, key_params
 from conclave.cluster.model.errors import ClusterError, error_from
+from conclave.cluster.model.hints import Hint, command
 from conclave.cluster.model.restored_keys import ListedKey, RestoredKeys
 from conclave.tools.cli.backup.source import check_time, snapshot_param, state_params
 from conclave.tools.cli.deletion import confirm
@@ -30,7 +31,7 @@ from conclave.tools.terminal.signals import Terminated, held_signals
 from conclave.tools.terminal.view import restore_view
 
 SCHEMA = "conclave/kv.restore.v1"
-GOES_ON = "conclave events --type keys.restored has the command that undoes it"
+GOES_ON = Hint(command("events", type="keys.restored"), " has the command that undoes it")
 
 
 class Route(NamedTuple):
@@ -114,7 +115,7 @@ def _apply(session: Session, apply: Callable[[], RestoredKeys], plan: RestoredKe
             with suppress(BrokenPipeError):  # the terminal is closed
                 show(cast("RestoredKeys", end.data))
         code = Exit(getattr(interruption, "code", Exit.INTERRUPTED))
-        session.fail(Failure(end.message, code=code, hint=end.hint, data=end.data))
+        session.fail(Failure(end.message, code=code, hint=end.advice, data=end.data))
         raise
     if plan is not None:
         report["at"] = plan["at"]  # its revision was applied

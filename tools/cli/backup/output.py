@@ -7,6 +7,7 @@ from contextlib import contextmanager
 
 from conclave.cluster.client.interruption import response_to
 from conclave.cluster.model.errors import Interrupted, NoCluster, NotRunning, Unreachable
+from conclave.cluster.model.hints import Hint, again
 from conclave.cluster.model.recovery import NodeData, RecoveryPlan, Replaced
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session
@@ -66,11 +67,11 @@ def result_lines(cluster: str, result: Replaced) -> list[str]:
 
 
 @contextmanager
-def working(session: Session, text: str, late: str = "") -> Iterator[None]:
+def working(session: Session, text: str, late: Hint | None = None) -> Iterator[None]:
     """Show a progress bar, and say how an interruption has ended the work.
 
     Args:
-        late: the message if the work goes on; "" = it changes nothing.
+        late: the message if the work goes on; None = it changes nothing.
     """
     try:
         with WorkBar(text, shown=session.draws):
@@ -81,10 +82,12 @@ def working(session: Session, text: str, late: str = "") -> Iterator[None]:
         raise Failure(
             "the supervisor has exited before the work was complete",
             code=Exit.NOT_RUNNING,
-            hint="run the same command again",
+            hint=again(),
         ) from error
     except (KeyboardInterrupt, Terminated) as interruption:
         has_stopped = response_to(interruption).get("error", {}).get("code") == Interrupted.code
-        message = late if late and not has_stopped else "interrupted: no data was replaced"
-        session.note(session.safe_hint(message))
+        if late and not has_stopped:
+            session.note(str(session.addressed(late)))
+        else:
+            session.note("interrupted: no data was replaced")
         raise

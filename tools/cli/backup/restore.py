@@ -15,12 +15,12 @@ from conclave.cluster.entry.operations import Operations
 from conclave.cluster.methods.data import EXCLUSIVE_BUMP, RestoreSnapshot
 from conclave.cluster.model.backup import LATEST, RestoredSnapshot, is_s3
 from conclave.cluster.model.errors import BadRequest, NoCluster
-from conclave.cluster.model.hints import joined
+from conclave.cluster.model.hints import Hint, command, then
 from conclave.cluster.model.moment import pinned
 from conclave.cluster.model.recovery import has_done
 from conclave.tools.cli.backup.output import contents_text, result_lines, working
 from conclave.tools.cli.backup.resumption import resumed_result
-from conclave.tools.cli.backup.source import absolute, state_params, state_words, stream_of
+from conclave.tools.cli.backup.source import absolute, state_params, stream_of
 from conclave.tools.cli.deletion import confirm
 from conclave.tools.cli.external.machine_plan import machine_lines, needs_plan
 from conclave.tools.cli.framework.chosen_cluster import connect, is_guess
@@ -28,12 +28,13 @@ from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import QUIET, Session
 from conclave.tools.own_program import conclave_command
 from conclave.tools.terminal.view.backup_view import state_text
-from conclave.wording import command_for
 
 SCHEMA = "conclave/snapshot.restore.v1"
-GOES_ON = (
-    "interrupted too late: the restore goes on, and replaces the data; conclave doctor lists the "
-    "old stores; to wait for its end: conclave up, then conclave wait healthy"
+GOES_ON = Hint(
+    "interrupted too late: the restore goes on, and replaces the data; ",
+    command("doctor"),
+    " lists the old stores; to wait for its end: ",
+    then(command("up"), command("wait", "healthy")),
 )
 
 
@@ -46,14 +47,11 @@ def restore_snapshot(session: Session, file: str, given: Mapping[str, Any]) -> N
 
     def run(params: RestoreSnapshot, text: str) -> RestoredSnapshot:
         try:
-            with working(session, text, "" if params.dry_run else GOES_ON):
+            with working(session, text, None if params.dry_run else GOES_ON):
                 done = operations.restore_snapshot(params, stream)
         except NoCluster as error:
             raise _no_cluster(client.name, params) from error
-        if done["backup"]:
-            return done
-        name = str(Path(file)) if done["source"] == done["path"] != "stdin" else done["source"]
-        return {**done, "path": str(Path(file)), "source": name}
+        return _as_typed(done, file)
 
     resumed = resumed_result(session, client, params.dry_run, given["yes"])
     with Operations(client, conclave_command()) as operations:
@@ -90,6 +88,15 @@ def restore_snapshot(session: Session, file: str, given: Mapping[str, Any]) -> N
     session.warn(text for text in result["warnings"] if text not in warned)
 
 
+def _as_typed(done: RestoredSnapshot, file: str) -> RestoredSnapshot:
+    """The result with the path that the user has typed, instead of the absolute one."""
+    if done["backup"]:
+        return done  # it names the backup that was chosen
+    typed = str(Path(file))
+    is_that_file = done["source"] == done["path"] != "stdin"  # or else a store in that directory
+    return {**done, "path": typed, "source": typed if is_that_file else done["source"]}
+
+
 def _params(file: str, given: Mapping[str, Any]) -> RestoreSnapshot:
     bump = (given["bump"] or "auto") if given["mark_compacted"] else given["bump"]
     if given["keep_revisions"] and bump:
@@ -106,14 +113,16 @@ def _params(file: str, given: Mapping[str, Any]) -> RestoreSnapshot:
 def _no_cluster(name: str, params: RestoreSnapshot) -> Failure:
     """The hint creates the cluster with the same state."""
     source = directory_of(name, describe(name).directory) if params.path == LATEST else params.path
-    at = params.at and pinned(params.at)
-    words = ["up", "--from-snapshot", source]
-    words += state_words(at, params.revision, params.history, params.identity)
-    words += ["--keep-revisions"] if params.bump == 0 else []
-    words += ["--skip-hash-check"] if params.skip_hash_check else []
-    hint = command_for(name, joined(words))
-    return Failure(
-        f"cluster {name!r} does not exist",
-        code=Exit.NOT_RUNNING,
-        hint=hint if is_s3(source) or os.path.exists(source) else "conclave ls",
-    )
+    hint = command("ls")
+    if is_s3(source) or os.path.exists(source):
+        hint = command(
+            "up",
+            from_snapshot=source,
+            at=pinned(params.at) if params.at else None,
+            rev=params.revision,
+            history=params.history,
+            identity=params.identity,
+            keep_revisions=params.bump == 0,
+            skip_hash_check=params.skip_hash_check,
+        ).on(name)
+    return Failure(f"cluster {name!r} does not exist", code=Exit.NOT_RUNNING, hint=hint)

@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
-from typing import cast
-
 from conclave.cluster.client.client import ClusterClient
+from conclave.cluster.model.hints import Hint, command
 from conclave.cluster.model.recovery import Replaced
 from conclave.tools.cli.backup.output import working
 from conclave.tools.cli.external.machine_plan import needs_plan, reconnect
 from conclave.tools.cli.framework.session import Session
 
-GOES_ON = "interrupted, but the supervisor goes on; to wait for its end: conclave recover"
+GOES_ON = Hint("interrupted, but the supervisor goes on; to wait for its end: ", command("recover"))
 
 
 def resumed_result(
@@ -23,4 +22,4 @@ def resumed_result(
     if {"recover", "restore"}.isdisjoint(reconnect(session, client, dry_run=dry_run, yes=yes)):
         return None
     with working(session, "completing the unfinished operation", GOES_ON):
-        return cast("Replaced", client.call("install"))
+        return client.install()

@@ -11,6 +11,7 @@ from typing import IO, TYPE_CHECKING, Any, TypeVar
 import click
 
 from conclave.cluster.model.backup import is_s3
+from conclave.cluster.model.hints import Hint, command
 from conclave.cluster.model.moment import with_zone
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.settings.click_types import KEY_FILE, means_latest
@@ -58,14 +59,6 @@ def state_params(options: Mapping[str, Any]) -> dict[str, Any]:
     }
 
 
-def state_words(
-    at: str | None, revision: int | None, history: str | None, identity: str | None
-) -> list[str]:
-    """`state_options` with these values, for the command of a hint."""
-    given = {"--at": at, "--rev": revision, "--history": history, "--identity": identity}
-    return [word for flag, value in given.items() if value for word in (flag, str(value))]
-
-
 def snapshot_param(options: Mapping[str, Any]) -> str | None:
     """The parameter for the `--from` of a command on keys."""
     snapshot: str | None = options["snapshot"]
@@ -80,7 +73,9 @@ def check_time(options: Mapping[str, Any]) -> None:
             "--at does not work with --endpoints",
             code=Exit.USAGE,
             cause="etcd does not record the times of revisions; only a supervisor does",
-            hint="use --rev N or --from SNAPSHOT; for the next time: conclave connect NAME",
+            hint=Hint(
+                "use --rev N or --from SNAPSHOT; for the next time: ", command("connect", "NAME")
+            ),
         )
 
 

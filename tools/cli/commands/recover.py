@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import click
 
+from conclave.cluster.model.hints import Hint, command
 from conclave.cluster.model.recovery import RECOVER_SCHEMA, check_plan
 from conclave.tools.cli.backup.output import plan_lines, result_lines, working
 from conclave.tools.cli.backup.resumption import resumed_result
@@ -15,9 +16,10 @@ from conclave.tools.cli.framework.session import Session, pass_session
 from conclave.tools.own_program import conclave_command
 
 UNFINISHED = "A recovery or a restore is unfinished. Plan: complete it."
-INTERRUPTED = (
+INTERRUPTED = Hint(
     "interrupted, but a recovery that has begun goes on, and sets the old stores aside; to wait "
-    "for its end: conclave recover"
+    "for its end: ",
+    command("recover"),
 )
 
 

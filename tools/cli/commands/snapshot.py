@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from conclave.cluster.model.backup import LATEST, damage_hint
-from conclave.cluster.model.hints import AS_ROOT
+from conclave.cluster.model.hints import AS_ROOT, Hint, command, either
 from conclave.cluster.model.recovery import BUMP
 from conclave.tools.cli.backup.output import contents_text
 from conclave.tools.cli.backup.source import (
@@ -100,7 +100,10 @@ def save_command(session: Session, /, **options: Any) -> None:
         raise Failure(
             "cannot write a binary snapshot to a terminal, or to stdout with --json",
             code=Exit.USAGE,
-            hint="conclave snapshot save FILE, or conclave snapshot save - | gzip > FILE.gz",
+            hint=either(
+                command("snapshot.save", "FILE"),
+                Hint(command("snapshot.save", "-"), " | gzip > FILE.gz"),
+            ),
         )
     params = SaveSnapshot(
         path=str(path.absolute()),
@@ -187,11 +190,12 @@ def ls_command(session: Session, directory: str | None, user: str | None) -> Non
             raise Failure(
                 f"backups require the role root, which the user {login[0]!r} lacks",
                 code=Exit.USAGE,
-                hint=str(AS_ROOT),
+                hint=AS_ROOT,
             )
         client.authenticate(*login)
-    found = listing(_flushed_name(session, directory), directory)
-    without = [f"no scheduled backups; try: {WITHOUT_DIRECTORY}"]
+    name = _flushed_name(session, directory)
+    found = listing(name, directory)
+    without = [f"no scheduled backups; try: {WITHOUT_DIRECTORY.on(name)}"]
     lines = list_lines(found) if found["directory"] else without
     session.result({"schema": LIST_SCHEMA, **found}, lines)
 
@@ -247,12 +251,14 @@ def verify_command(session: Session, directory: str | None, identity: str | None
     with TemporaryDirectory() as scratch, WorkBar("verifying", shown=session.draws):
         result = verify_backups(Access(), params, Path(scratch), name)
     is_proved = not any(result[name] for name in ("problems", "unsaved", "warnings", "encrypted"))
-    lines = [*verification_lines(result), *["The backups are intact."] * is_proved]
+    lines = list(verification_lines(result))
+    if is_proved:
+        lines.append("The backups are intact.")
     session.result({"schema": VERIFY_SCHEMA, **result}, lines)
     session.warn(filter(None, [*result["warnings"], result["unsaved"]]))
     if result["problems"] or result["unsaved"]:
-        hint = damage_hint(result) if result["problems"] else "conclave health"
-        session.note(f"next: {session.safe_hint(hint)}")
+        hint = damage_hint(result) if result["problems"] else command("health")
+        session.note(f"next: {hint.on(name)}")
         click.get_current_context().exit(Exit.PARTLY_DONE)
     if result["encrypted"]:
         session.note(

@@ -10,12 +10,12 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from msgspec.structs import replace
 
+from conclave.cluster.backups.archive import Archive
 from conclave.cluster.backups.changes import bookmark
 from conclave.cluster.backups.changes.layout import Batch, current, following
 from conclave.cluster.backups.changes.writer import GROWING_BYTES, PARTS_MAX, Piece, Writer
 from conclave.cluster.backups.destination.directory import Directory
 from conclave.cluster.backups.destination.encryption import Identity
-from conclave.cluster.backups.shelf import Shelf
 
 RECORDING = "default-4930b6-20270105T120000Z-0a1b2c"
 DEADLINE_S = 30
@@ -55,12 +55,12 @@ class Recording:
                 time.sleep(0.001)
 
     def listed(self):
-        shelf = Shelf(Directory(self.root))
-        return shelf, following(current(shelf.changes(RECORDING)), 1)
+        archive = Archive(Directory(self.root))
+        return archive, following(current(archive.changes(RECORDING)), 1)
 
     def revisions(self, listed=None):
-        shelf, files = listed or self.listed()
-        return [batch.time_ms for each in files for batch in shelf.batches(each, self.identity)]
+        archive, files = listed or self.listed()
+        return [batch.time_ms for each in files for batch in archive.batches(each, self.identity)]
 
     def bookmark(self):
         return bookmark.read_bookmark(self.root, str(self.root), None)

@@ -12,12 +12,13 @@ import pytest
 
 from conclave.cluster.backups import catalogue
 from conclave.cluster.backups.changes.bookmark import Bookmark, write_bookmark
-from conclave.cluster.backups.histories.origin import note_restore
 from conclave.cluster.backups.record import read_record, writer_id
 from conclave.cluster.backups.schedule.scheduled import Settings, take
 from conclave.cluster.backups.snapshots.newest import NO_QUORUM, Newest
 from conclave.cluster.backups.state import Wanted, build
 from conclave.cluster.model.errors import BadRequest, ClusterError, Degraded, NotExact
+from conclave.cluster.model.hints import command, then
+from conclave.cluster.stores.contents.last_restore import note_restore
 from conclave.progress import listening
 from tests.support.small_disk import leave_free, run_on_small_disk
 from tests.support.snapshots import snapshot_bytes
@@ -301,15 +302,16 @@ def test_unfinished_file_of_a_killed_worker_is_deleted(schedule):
 
 
 def test_hint_names_the_latest_backup_and_its_age(schedule):
-    hint = "conclave snapshot restore FILE --bump-revision -c c"
-    fresh = "conclave snapshot save FILE, then conclave up --from-snapshot FILE"
+    hint = command("snapshot.restore", "FILE", bump_revision=True).on("c")
+    up = command("up", from_snapshot="FILE")
+    fresh = then(command("snapshot.save", "FILE"), up)
     assert catalogue.name_backup(hint, "c", schedule.data) == hint
 
     schedule.take(1)
 
-    named = catalogue.name_backup(hint, "c", schedule.data)
+    named = str(catalogue.name_backup(hint, "c", schedule.data))
     assert named.startswith("conclave snapshot restore latest --bump-revision -c c  # the ")
-    created = catalogue.name_backup("conclave up --from-snapshot FILE", "c", schedule.data)
+    created = str(catalogue.name_backup(up, "c", schedule.data))
     assert created.startswith(f"conclave up --from-snapshot '{schedule.directory}'  # the ")
     assert named.endswith(("seconds old", "second old"))
     assert catalogue.name_backup(fresh, "c", schedule.data) == fresh

@@ -7,12 +7,12 @@ from pathlib import Path
 
 import pytest
 
+from conclave.cluster.backups.archive import Archive
 from conclave.cluster.backups.changes.bookmark import Bookmark, write_bookmark
 from conclave.cluster.backups.changes.layout import FOLDER, recording_prefix
 from conclave.cluster.backups.destination.interface import destination_at
 from conclave.cluster.backups.record import record_with_token, writer_id
 from conclave.cluster.backups.schedule.scheduled import Settings, take
-from conclave.cluster.backups.shelf import Shelf
 from conclave.cluster.backups.snapshots.newest import Newest
 from conclave.cluster.backups.verification import orphans
 from conclave.progress import listening
@@ -44,9 +44,9 @@ class Recording:
         return self.folder / name
 
     def problems(self, meanwhile=lambda: None):
-        shelf, pending = Shelf(destination_at(str(self.directory))), [meanwhile]
+        archive, pending = Archive(destination_at(str(self.directory))), [meanwhile]
         with listening(lambda _: pending and pending.pop()()):
-            return orphans.orphan_problems(shelf, "c", self.data, lambda _: True)
+            return orphans.orphan_problems(archive, "c", self.data, lambda _: True)
 
 
 @pytest.fixture(autouse=True)

@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from conclave.cluster.model.hints import Hint, command
 from conclave.cluster.model.state import State
 from conclave.cluster.stores.contents.survivor import NewestBackup, NodeFacts, Survey, plan
 from conclave.cluster.stores.formats.interface import Contents
@@ -56,14 +57,15 @@ def test_learner_has_data_but_no_vote():
         (log(2, 5), ["running"] * 3, {"has_faults": True}, ["heal"]),
         (log(2, 5), ["running", "paused", "exited"], {}, ["resume n2", "start n3"]),
         (LOST, ["running", "stopped", "failed"], {}, ["start n2", "replace n3"]),
-        (log(2, 5, "unverified"), [], {"cluster": "b"}, ["up -c b", "replace n3 -c b"]),
+        (log(2, 5, "unverified"), [], {"cluster": "b"}, ["up", "replace n3"]),
     ],
 )
 def test_cluster_with_a_majority_gets_other_commands(third, states, facts, commands):
     made = planned([log(2, 5), log(2, 5), third], states, **facts)
 
     assert (made["needed"], made["survivor"]) == (False, None)
-    assert made["instead"] == [f"conclave {words}" for words in commands]
+    cluster = facts.get("cluster", "default")
+    assert made["instead"] == [f"conclave {words} -c {cluster}" for words in commands]
 
 
 @pytest.mark.parametrize(("up", "needed"), [(0, True), (1, False)])
@@ -111,9 +113,18 @@ def test_last_voter_after_an_interrupted_removal_may_need_a_recovery(size, leavi
 def test_backup_is_named_only_if_it_is_known_to_be_newer(revisions, is_newer):
     survivor = replace(log(2, 9), **revisions)
 
-    made = planned([survivor, LOST, LOST], backup=NewestBackup(10, "the command"))
+    made = planned([survivor, LOST, LOST], backup=NewestBackup(10, Hint("the command"), "its age"))
 
     assert any(text.endswith("instead: the command") for text in made["warnings"]) == is_newer
+
+
+def test_plan_without_a_survivor_restores_the_newest_backup_and_warns_of_its_age():
+    backup = NewestBackup(10, command("snapshot.restore", "latest"), "its age")
+
+    made = planned([LOST, LOST, LOST], backup=backup)
+
+    assert made["instead"][0].startswith("conclave snapshot restore latest -c ")
+    assert made["warnings"] == ["its age"]
 
 
 @pytest.mark.parametrize(("are_copies", "survivor"), [(False, "n1"), (True, None)])

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import os
 from collections import deque
 from collections.abc import Collection, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import contextmanager, suppress
+from errno import ENOENT
 from io import SEEK_END, BytesIO
 from itertools import islice
 from pathlib import Path
@@ -25,10 +27,14 @@ from conclave.cluster.backups.changes.layout import (
     following,
 )
 from conclave.cluster.backups.destination.encryption import Identity, NoKey
-from conclave.cluster.backups.destination.interface import Destination
+from conclave.cluster.backups.destination.interface import Destination, destination_at
 from conclave.cluster.backups.label import SUFFIXES, Backup, read_backup
+from conclave.cluster.backups.record import damaged_paths, read_record
 from conclave.cluster.backups.snapshots.compression import sha256_of
 from conclave.cluster.directories.space import check_room, stopping_at_reserve
+from conclave.cluster.model.backup import is_s3
+from conclave.cluster.model.errors import BadRequest, NotExact
+from conclave.cluster.model.hints import Hint, command, then
 from conclave.node.errors import ConfigError
 from conclave.node.storage.snapshot_copy import COPYING, NoCopy, plain_copy
 from conclave.node.storage.snapshot_file import SnapshotFile
@@ -36,9 +42,13 @@ from conclave.node.storage.snapshot_file import SnapshotFile
 READERS: Final = 8
 """Labels that are read at the same time. Each takes two round trips to an object store."""
 REPLACEMENTS_MAX: Final = 20
+NAMED_HINT: Final = (
+    "name the directory of --backup-to, whose files have their own names, or a snapshot"
+)
+S3_HINT: Final = "check the bucket, AWS_ENDPOINT_URL, AWS_REGION and the credentials"
 
 
-class Shelf:
+class Archive:
     """All methods may raise `OSError`. Those that read a content also raise `ConfigError` if it is
     damaged, and `NoKey`."""
 
@@ -164,13 +174,75 @@ class Shelf:
         return islice(batches_in(content), start, start + file.batches)
 
 
+def archive_at(location: str, data: Path, *, is_named: bool) -> Archive:
+    """The backups at a location that the user has named, or else in a cluster's own directory.
+
+    Raises:
+        BadRequest: it cannot be read.
+    """
+    destination = destination_at(location)
+    with reading_backups(location):
+        archive = Archive(destination, damaged_paths(data, destination.location))
+        # The first backup creates the directory.
+        if not archive.exists and (is_named or read_record(data).about(location).newest):
+            raise OSError(ENOENT, os.strerror(ENOENT))
+    return archive
+
+
+@contextmanager
+def reading_backups(location: str) -> Iterator[None]:
+    """Explain an `OSError` of a block that reads a destination."""
+    try:
+        yield
+    except OSError as error:
+        hint = S3_HINT if is_s3(location) else "check the path, and that its disk is mounted"
+        text = f"cannot read the backups in {location}: {error.strerror}"
+        raise BadRequest(text, hint=hint) from error
+
+
+def of_one_cluster(archive: Archive, cluster: str, *, is_named: bool) -> list[Backup]:
+    """The backups of a cluster, from whichever machine. In a directory that the user has named,
+    the only cluster may have another name.
+
+    Raises:
+        BadRequest: there are none, or they are of several other clusters.
+    """
+    location, names = archive.destination.location, {each.label.cluster for each in archive.backups}
+    if cluster in names:
+        return [each for each in archive.backups if each.label.cluster == cluster]
+    if not is_named:
+        raise NotExact(
+            f"cluster {cluster!r} has no intact backup in {location}",
+            hint=Hint(
+                command("status").on(cluster),
+                "  # the first backup may be under way, or the disk is not mounted",
+            ),
+            data={"cause": "it has no snapshot", "candidates": []},
+        )
+    if not names and archive.recordings():
+        hint = then("put their snapshots back", command("snapshot.verify", location))
+        data = {"cause": "it has only changes", "candidates": []}
+        raise NotExact(f"there is no snapshot in {location}", hint=hint, data=data)
+    if not names:
+        raise BadRequest(f"there are no scheduled backups in {location}", hint=NAMED_HINT)
+    if len(names) > 1:
+        raise BadRequest(
+            f"{location} has the backups of several clusters: {', '.join(sorted(names))}",
+            hint=Hint(
+                "give the cluster one of these names with -c, or export the state of one: ",
+                command("snapshot.save", "FILE", from_=location).on("NAME"),
+            ),
+        )
+    return archive.backups
+
+
 def unpacked(
     stream: IO[bytes], name: str, identity: Identity | None, directory: Path
 ) -> SnapshotFile:
     """A snapshot in a file without a name. `identity`: None = the stream is not encrypted.
 
     Raises:
-        As the methods of `Shelf`.
+        As the methods of `Archive`.
     """
     if identity is not None:
         identity.check(name)
