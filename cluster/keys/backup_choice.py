@@ -18,12 +18,13 @@ from conclave.cluster.backups.destination.encryption import NoKey
 from conclave.cluster.backups.schedule import before_compaction
 from conclave.cluster.backups.state import State, Wanted, build
 from conclave.cluster.keys.objects import deletion
-from conclave.cluster.keys.request import request_of
+from conclave.cluster.keys.request import Connection, request_of
 from conclave.cluster.keys.sources import Compacted, History
 from conclave.cluster.methods.data import FromSource, RestoreKeys
 from conclave.cluster.model.backup import LATEST
 from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.model.errors import BadRequest, NotExact
+from conclave.cluster.model.hints import Hint
 from conclave.cluster.model.restored_keys import RevisionAt
 from conclave.cluster.settings.config import ClusterPaths
 
@@ -48,12 +49,12 @@ def named_build(
     cluster: str,
     data: Path | None,
     directory: Path,
-    connection: tuple[str, ...] = (),
+    connection: Connection = (),
 ) -> State:
     """Build the state of `wanted_by`. `connection` is as in a `Request`. Raises `ClusterError`."""
     found = None
     if params.seeks_deletion and not wanted.is_file:
-        request = request_of(params, connection or ("-c", cluster))
+        request = request_of(params, connection or (("c", cluster),))
         found = deletion.in_backups(request, deletion.Backups(wanted, cluster, data))
     if found is None:
         return build(wanted, cluster, data, directory)
@@ -148,7 +149,9 @@ def _naming_snapshot(saved: list[before_compaction.Saved], error: Compacted) -> 
     options = f"--from {quote(str(path))} --rev {error.revision}"
     if path.suffix == encryption.SUFFIX:
         options += " --identity KEY"
-    error.hint = f"a repair has saved that revision; instead of --at or --rev, use {options}"
+    error.advice = Hint(
+        f"a repair has saved that revision; instead of --at or --rev, use {options}"
+    )
     return error
 
 

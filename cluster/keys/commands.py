@@ -98,7 +98,7 @@ class KeyCommands:
             if params.dry_run:
                 raise
             text = "the process that restores the keys has exited, and may have written some"
-            raise OutcomeUnknown(text, hint=error.hint) from error
+            raise OutcomeUnknown(text, hint=error.advice) from error
         except ClusterError as error:
             self._record(error.data)
             if self._supervisor.closing:

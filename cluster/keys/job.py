@@ -16,7 +16,7 @@ from conclave.cluster.client.permission import check_unconfined
 from conclave.cluster.keys.backup_choice import state_for
 from conclave.cluster.keys.objects import deletion
 from conclave.cluster.keys.objects.selected import selection_for
-from conclave.cluster.keys.request import Request, request_of
+from conclave.cluster.keys.request import Connection, Request, request_of
 from conclave.cluster.keys.restore import KeyRestore
 from conclave.cluster.keys.sources import History
 from conclave.cluster.methods.data import RestoreKeys
@@ -108,17 +108,17 @@ def _as_asked(access: Access, params: RestoreKeys) -> Access:
     )
 
 
-def _options_for_hints(access: Access, params: RestoreKeys) -> tuple[str, ...]:
+def _options_for_hints(access: Access, params: RestoreKeys) -> Connection:
     """The options with which a command reaches the same members as the same user."""
     options = {
-        "-c": access.status and access.status["cluster"],
-        "--endpoints": ",".join(access.endpoints),
-        "--user": access.login and access.login[0],
-        "--cacert": params.cacert,
-        "--cert": params.cert,
-        "--key": params.cert_key,
+        "c": access.status and access.status["cluster"],
+        "endpoints": ",".join(access.endpoints),
+        "user": access.login and access.login[0],
+        "cacert": params.cacert,
+        "cert": params.cert,
+        "key": params.cert_key,
     }
-    return tuple(word for name, value in options.items() if value for word in (name, str(value)))
+    return tuple((name, str(value)) for name, value in options.items() if value)
 
 
 def _write_list(keys: Iterable[ListedKey], path: str) -> None:

@@ -9,14 +9,10 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from contextlib import AbstractContextManager, nullcontext
-from typing import TYPE_CHECKING
 
 from conclave.cluster.methods import data as api
 from conclave.cluster.model.restored_keys import PastKeys, RestoredKeys, RevisionAt
 from conclave.cluster.operations.access import Access
-
-if TYPE_CHECKING:
-    pass
 
 
 def restore_keys(

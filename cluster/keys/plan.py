@@ -13,6 +13,7 @@ import msgspec
 
 from conclave import progress
 from conclave.cluster.keys.spool import MEMORY_BYTES, Spool
+from conclave.cluster.model.hints import Hint
 from conclave.cluster.model.restored_keys import KeyOutcome, ListedKey
 from conclave.node.client.ranges import is_same, paired
 from conclave.node.proto import kv_pb2
@@ -58,7 +59,8 @@ class Omission(NamedTuple):
 
     outcome: KeyOutcome
     reason: str
-    hint: str = ""
+    hint: Hint | str = ""
+    """Its commands name their cluster or their endpoints, as those of a `Request` do."""
 
 
 class Tally:
@@ -69,6 +71,7 @@ class Tally:
         self.listed: list[ListedKey] = []
         self._listed_bytes: Counter[KeyOutcome] = Counter()
         self._reasons: Counter[str] = Counter()
+        self.first_refusal: Omission | None = None
 
     def add(self, outcome: KeyOutcome, key: bytes) -> None:
         self.counts[outcome] += 1
@@ -80,12 +83,14 @@ class Tally:
     def add_omission(self, key: bytes, omission: Omission) -> None:
         """Each reason gets its names, so that many Events do not hide the others."""
         outcome, reason, hint = omission
+        if outcome == "refused" and self.first_refusal is None:
+            self.first_refusal = omission
         self.counts[outcome] += 1
         self._reasons[outcome if hint else reason] += 1
         if self._reasons[outcome if hint else reason] <= LISTED_MAX:
             self.listed.append({**listed(outcome, key), "reason": reason})
             if hint:
-                self.listed[-1]["hint"] = hint
+                self.listed[-1]["hint"] = str(hint)
 
     def add_writes(self, writes: list[Write]) -> None:
         outcomes = [write.outcome for write in writes]

@@ -18,6 +18,7 @@ from conclave.cluster.keys.request import Request
 from conclave.cluster.keys.sources import Compacted, History, Snapshot
 from conclave.cluster.methods.data import FromSource, OnKeys
 from conclave.cluster.model.errors import BadRequest
+from conclave.cluster.model.hints import Hint
 from conclave.cluster.model.restored_keys import PastKey, PastKeys, RevisionAt
 from conclave.cluster.operations.access import Access
 from conclave.node.client.etcd_client import EtcdClient
@@ -93,7 +94,7 @@ def read(
             return _from_snapshot(request, state, asked)
         if history.is_compacted(request.revision):
             error = Compacted(request.revision)
-            error.hint = "add --from SNAPSHOT, or choose a later time"
+            error.advice = Hint("add --from SNAPSHOT, or choose a later time")
             raise error
         asked.revision = request.revision
         response, warnings = read_confirmed(status, client, EtcdClient.range, asked)

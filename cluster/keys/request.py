@@ -6,8 +6,11 @@ import msgspec
 
 from conclave.cluster.kubernetes.layout import DEFAULT_PREFIX, NAMESPACES, Layout
 from conclave.cluster.methods.data import RestoreKeys
-from conclave.cluster.model.hints import joined
+from conclave.cluster.model.hints import Hint, OptionValue, command
 from conclave.node.machine.interval import prefix_range
+
+Connection = tuple[tuple[str, str], ...]
+"""Options of a command: each name without its dashes, and its value."""
 
 
 class Request(msgspec.Struct, frozen=True, kw_only=True):
@@ -34,7 +37,7 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
     """The file with the key for `snapshot`."""
     delete_extras: bool = False
     skip_hash_check: bool = False
-    connection: tuple[str, ...] = ()
+    connection: Connection = ()
     """The options with which a command reaches the same cluster. They have no password."""
 
     @property
@@ -58,64 +61,75 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
             return self.layout.key(NAMESPACES, self.namespace), b""
         return prefix_range(self.key) if self.prefix else (self.key, b"")
 
-    def command(self, *options: str, **changes: object) -> str:
-        """The command line of this request, with other values for some fields."""
+    def command(self, *, dry_run: bool = False, **changes: object) -> Hint:
+        """The command of this request, with other values for some fields."""
         own = msgspec.structs.replace(self, **changes)
-        words = ["--prefix"] if own.prefix else []
+        options: dict[str, OptionValue] = {"prefix": own.prefix}
         if own.selects_objects:
-            words += ["--namespace", own.namespace] if own.namespace else []
-            words += [f"--kind={kind}" for kind in own.kinds]
-            is_default = own.layout == Layout.at(DEFAULT_PREFIX)
-            words += [] if is_default else ["--etcd-prefix", own.etcd_prefix]
-        for name, value in (("from", own.snapshot), ("rev", own.revision), ("until", own.until)):
-            words += [f"--{name}", str(value)] if value else []
-        words += ["--history", own.history] if own.snapshot and own.history else []
-        words += ["--delete-extras"] if own.delete_extras else []
-        words += ["--identity", own.identity] if own.snapshot and own.identity else []
-        words += ["--skip-hash-check"] if own.snapshot and own.skip_hash_check else []
-        return own.key_command("restore", *words, *options)
+            options |= {"namespace": own.namespace or None, "kind": own.kinds}
+            if own.layout != Layout.at(DEFAULT_PREFIX):
+                options["etcd_prefix"] = own.etcd_prefix
+        options["from"] = own.snapshot or None
+        options["rev"] = own.revision or None
+        options["until"] = own.until or None
+        if own.snapshot:
+            options["history"] = own.history or None
+        options["delete_extras"] = own.delete_extras
+        if own.snapshot:
+            options |= {"identity": own.identity or None, "skip_hash_check": own.skip_hash_check}
+        return own._key_command("kv.restore", **options, dry_run=dry_run)
 
-    def for_namespace(self, name: str, layout: Layout) -> str:
+    def for_namespace(self, name: str, layout: Layout) -> Hint:
         """The command that restores a namespace as it was before its deletion."""
         prefix = layout.prefix.decode(errors="surrogateescape").rstrip("/") or "/"
-        whole = {"key": b"", "prefix": False, "revision": 0, "until": 0, "delete_extras": False}
-        return self.command(namespace=name, kinds=(), etcd_prefix=prefix, **whole)
+        return self.command(
+            key=b"",
+            prefix=False,
+            namespace=name,
+            kinds=(),
+            etcd_prefix=prefix,
+            revision=0,
+            until=0,
+            delete_extras=False,
+        )
 
-    def for_objects(self, namespace: str, kinds: tuple[str, ...]) -> str:
+    def for_objects(self, namespace: str, kinds: tuple[str, ...]) -> Hint:
         """The command that restores other objects from the same source."""
         return self.command(key=b"", namespace=namespace, kinds=kinds, until=0, delete_extras=False)
 
-    def for_key(self, key: bytes, *, prefix: bool = False, delete_extras: bool = False) -> str:
+    def for_key(self, key: bytes, *, prefix: bool = False, delete_extras: bool = False) -> Hint:
         """The command that restores a key from the same source."""
-        keys = {"key": key, "prefix": prefix, "delete_extras": delete_extras}
-        return self.command(namespace="", kinds=(), until=0, **keys)
+        return self.command(
+            key=key, prefix=prefix, namespace="", kinds=(), until=0, delete_extras=delete_extras
+        )
 
-    def before_deletion(self) -> str:
+    def before_deletion(self) -> Hint:
         """The command for the last state before the deletion of its namespace or its definition."""
-        return f"{self.command(revision=0, until=0)}  # from before its deletion"
+        return Hint(self.command(revision=0, until=0), "  # from before its deletion")
 
     def state_text(self, revision: int) -> str:
         """`revision 7`, or `revision 7 of FILE`."""
         return f"revision {revision}" + (f" of {self.snapshot}" if self.snapshot else "")
 
-    def source_advice(self) -> str:
+    def source_advice(self) -> Hint:
         """How to find a source from before the wrong write."""
         if self.snapshot:
-            return "If the snapshot has the wrong write, add --rev N, or use an older one."
+            return Hint("If the snapshot has the wrong write, add --rev N, or use an older one.")
+        choose = "Choose a time or revision before the wrong write."
         if self.selects_objects:
-            return "Choose a time or revision before the wrong write."
-        watch = self.key_command("watch", *["--prefix"] * self.prefix, "--rev", "1", "--json")
-        return f"Choose a time or revision before the wrong write. To list the writes: {watch}"
+            return Hint(choose)
+        watch = self._key_command("kv.watch", prefix=self.prefix, rev=1, json=True)
+        return Hint(f"{choose} To list the writes: ", watch)
 
-    def key_command(self, verb: str, *options: str) -> str:
+    def _key_command(self, method: str, **options: OptionValue) -> Hint:
         """A command of `conclave kv` for the key."""
-        key, words = self.name, (*options, *self.connection)
-        if key or not self.selects_objects:
-            words = (*words, "--", key) if key.startswith("-") else (key, *words)
-        return joined(("conclave", "kv", verb, *words))
+        arguments = ["--", self.name] if self.name.startswith("-") else [self.name]
+        if self.selects_objects and not self.key:
+            arguments = []
+        return command(method, *arguments, **options, **dict(self.connection))
 
 
-def request_of(params: RestoreKeys, connection: tuple[str, ...] = ()) -> Request:
+def request_of(params: RestoreKeys, connection: Connection = ()) -> Request:
     """Raises `BadRequest`, as `checked_key` does."""
     return Request(
         key=params.checked_key(),

@@ -49,7 +49,7 @@ from conclave.cluster.model.errors import (
     OutcomeUnknown,
     PartlyDone,
 )
-from conclave.cluster.model.hints import NOSPACE, joined
+from conclave.cluster.model.hints import NOSPACE, Hint, again, command, joined, separated, then
 from conclave.cluster.model.restored_keys import (
     OUTCOMES,
     WRITTEN,
@@ -66,7 +66,7 @@ OTHERS_WROTE: Final = (
     "other clients wrote during the restore, and the undo also takes back their changes to these "
     "keys; to list each key first, add --dry-run -v"
 )
-LOOK_AGAIN_S: Final = 2.0
+READ_AGAIN_S: Final = 2.0
 """The time after which restored objects are read again."""
 WAIT_STEP_S: Final = 0.1
 
@@ -192,13 +192,13 @@ class KeyRestore:
         if review.omissions or (objects and objects.additions):
             plan.omit(review.omissions, objects.additions if objects else ())
         self._plan_for_collector(review)
-        if plan.left_out.counts["refused"] and not plan.to_write.counts.total():
+        if (refusal := plan.left_out.first_refusal) and not plan.to_write.counts.total():
             refused = [each for each in plan.left_out.listed if each["outcome"] == "refused"]
             first, more = refused[0], plan.left_out.counts["refused"] - 1
             others = f"; {counted(more, 'other object')} cannot be restored either" if more else ""
             raise Conflict(
                 f"cannot restore {_name(first)}: {first['reason']}{others}",
-                hint=first["hint"],
+                hint=refusal.hint,
                 data={"keys": refused},
             )
 
@@ -248,11 +248,13 @@ class KeyRestore:
             return chain([first], keys)
         if request.delete_extras:
             return ()
-        hint = f"check the key. {request.source_advice()}"
+        hint = Hint("check the key. ", request.source_advice())
         if next(self._history.keys(self._planned_at), None) is not None:
-            hint = "choose a later source; or to delete what was created since, add --delete-extras"
+            hint = Hint(
+                "choose a later source; or to delete what was created since, add --delete-extras"
+            )
         elif not request.prefix and source.has_prefix(revision):
-            hint = f"{request.command(prefix=True)}  # other keys begin with it"
+            hint = Hint(request.command(prefix=True), "  # other keys begin with it")
         place = f" of {request.snapshot}" if request.snapshot else ""
         raise BadRequest(f"no such key exists at revision {revision}{place}", hint=hint)
 
@@ -275,13 +277,13 @@ class KeyRestore:
     def _explain(self, error: Compacted) -> None:
         request = self._request
         if error.revision == request.revision and not request.snapshot:
-            command = request.command(snapshot="FILE", until=0)
-            error.hint = f"{command}  # a snapshot that has the revision"
+            from_file = request.command(snapshot="FILE", until=0)
+            error.advice = Hint(from_file, "  # a snapshot that has the revision")
         elif error.revision == request.until:
-            error.hint = f"{request.command(until=0)}  # also takes back later changes"
+            error.advice = Hint(request.command(until=0), "  # also takes back later changes")
         else:
             error.message += " while the keys were compared"
-            error.hint = "run the command again"
+            error.advice = again()
 
     def _divide(self) -> None:
         """Find the limits, and the number of transactions."""
@@ -331,7 +333,7 @@ class KeyRestore:
             self._probe()
             with manager.stopped() if manager else nullcontext():
                 self._write_levels(writer, uninterrupted)
-            lost = self._look_again(objects) if objects and self._transactions else None
+            lost = self._read_again(objects) if objects and self._transactions else None
         except (ClientError, ClusterError) as error:
             raise self._stopped_by(error) from error
         except (KeyboardInterrupt, SystemExit) as interruption:
@@ -341,7 +343,7 @@ class KeyRestore:
         if rest := self._rest(report, lost):
             text, hint = rest
             if self._danger:
-                text, hint = f"{text}; and {self._danger}", f"{RESTART}; then {hint}"
+                text, hint = f"{text}; and {self._danger}", Hint(RESTART, "; then ", hint)
             raise PartlyDone(text, hint=hint, data={**report})
         if self._danger:
             raise PartlyDone(f"all is written, but {self._danger}", hint=RESTART, data={**report})
@@ -368,33 +370,33 @@ class KeyRestore:
             if objects:
                 pause_s = objects.pause_s(number, self._done.counts.total() - before)
 
-    def _rest(self, report: RestoredKeys, lost: str | None) -> tuple[str, str] | None:
+    def _rest(self, report: RestoredKeys, lost: str | None) -> tuple[str, Hint] | None:
         """The keys that are not as planned, and the next step; None = all are."""
-        command = self._request.command()
+        repeat = self._request.command()
         if lost:
             text = f"{lost} was restored, and is being deleted again"
             restart = "" if self._danger else "restart kube-controller-manager, "
-            return text, (
-                f"restore its owner, {restart}or stop the program that deletes it; then {command}"
+            return text, Hint(
+                f"restore its owner, {restart}or stop the program that deletes it; then ", repeat
             )
         if report["conflicts"]:
             text = f"{counted(report['conflicts'], 'key')} changed after the plan was made"
             return (
                 f"{text}, and kept the new state",
-                f"{command}  # plans to overwrite those changes",
+                Hint(repeat, "  # plans to overwrite those changes"),
             )
         if report["too_large"]:
             text = f"the cluster refuses {counted(report['too_large'], 'key')} as too large"
             text += "; each write needs room for a guard against concurrent changes"
-            return text, f"raise its --max-request-bytes, then {self.completion()}"
+            return text, then("raise its --max-request-bytes", self.completion())
         if report["refused"]:
             text = f"{counted(report['refused'], 'object')} could not be restored"
-            return text, f"follow the advice for each, then {command}"
+            return text, then("follow the advice for each", repeat)
         return None
 
-    def _look_again(self, objects: SelectionReview) -> str | None:
+    def _read_again(self, objects: SelectionReview) -> str | None:
         """Warn of the objects that Kubernetes deletes at once, and name one that is a loss."""
-        _wait(LOOK_AGAIN_S)
+        _wait(READ_AGAIN_S)
         try:
             gone = objects.deleted_again(self._plan.writes)
         except ClientError as error:
@@ -408,15 +410,15 @@ class KeyRestore:
         missed = (_name(listed("deleted", key)) for key in gone if objects.is_missed(key))
         return next(chain(parents, missed), None)
 
-    def completion(self) -> str:
+    def completion(self) -> Hint:
         """The command that sends the rest of this plan, and keeps the changes since."""
         return self._request.command(until=self._request.until or self._planned_at)
 
-    def _completion_hint(self, report: RestoredKeys) -> str:
+    def _completion_hint(self, report: RestoredKeys) -> Hint:
         """The next run does not know which steps this one has asked for."""
         steps = [RESTART] if self._danger else []
         steps += ["follow the advice for each refused object"] if report["refused"] else []
-        return f"to complete it: {', then '.join([*steps, self.completion()])}"
+        return Hint("to complete it: ", then(*steps, self.completion()))
 
     def _interrupted(self) -> Interrupted:
         report = self.report()
@@ -436,7 +438,7 @@ class KeyRestore:
         if is_out_of_space(error):
             data["cause"], hint = NOSPACE, self._free_space_hint()
         elif str(error).endswith("permission denied"):
-            hint = "run the command again with a --user that may write all of these keys"
+            hint = Hint(again(), ", with a --user that may write all of these keys")
         if report["unknown"]:
             text += f"; {report['unknown']} more may or may not have been written"
             return OutcomeUnknown(text, hint=hint, data=data)
@@ -445,17 +447,22 @@ class KeyRestore:
         is_outage = isinstance(error, ClientError) and is_transient(error)
         return (Degraded if is_outage else ClusterError)(text, hint=hint, data=data)
 
-    def _free_space_hint(self) -> str:
+    def _free_space_hint(self) -> Hint:
         """The usual hint begins with a compaction, which would discard the revision to restore."""
         request, file = self._request, f"before-compaction-{self._planned_at}.db"
-        commands: list[tuple[str, ...]] = [("snapshot", "save", file)]
-        if self._status:
-            commands += [("compact",), ("defrag", "running"), ("alarm", "disarm")]
-        steps = [joined(("conclave", *words, *request.connection)) for words in commands]
-        again = request.command(snapshot=request.snapshot or file, until=0)
-        if self._status:
-            return " && ".join([*steps, again])
-        return f"{steps[0]}, then etcdctl compact, defrag and alarm disarm, then {again}"
+        connection = dict(request.connection)
+        save = command("snapshot.save", file, **connection)
+        restore = request.command(snapshot=request.snapshot or file, until=0)
+        if not self._status:
+            return then(save, "etcdctl compact, defrag and alarm disarm", restore)
+        return separated(
+            " && ",
+            save,
+            command("compact", **connection),
+            command("defrag", "running", **connection),
+            command("alarm.disarm", **connection),
+            restore,
+        )
 
     # The report.
 
@@ -492,7 +499,7 @@ class KeyRestore:
         return cast("RestoredKeys", report)
 
     def _advice(self) -> str:
-        advice = self._request.source_advice()
+        advice = str(self._request.source_advice())
         if self._request.prefix or self._request.selects_objects:
             return advice
         return f"For all keys that begin with KEY, add --prefix. {advice}"
@@ -509,13 +516,13 @@ class KeyRestore:
             delete_extras=creates or self._done.counts["created"] > 0,
         )
         if not (missing := self._objects.selection.missing if self._objects else []):
-            return of_keys
+            return str(of_keys)
         # Kubernetes must run the finalizers.
         steps = [joined(("kubectl", "delete", missing[0].kind.lower(), *(e.name for e in missing)))]
         if self._done.counts.total() < self._plan.to_write.counts.total():
-            steps.insert(0, self.completion())
+            steps.insert(0, str(self.completion()))
         if not self._request.namespace and len(self._request.kinds) > len(missing):
-            steps.append(of_keys)
+            steps.append(str(of_keys))
         return " && ".join(steps)
 
     def _late_warnings(self, writer: Writer) -> Iterator[str]:

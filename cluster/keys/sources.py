@@ -19,6 +19,7 @@ from conclave.cluster.backups.snapshots.read import Copy, check_checksum, open_s
 from conclave.cluster.keys.request import Request
 from conclave.cluster.keys.spool import RECORD_BYTES, Spool
 from conclave.cluster.model.errors import BadRequest, ClusterError, Conflict
+from conclave.cluster.model.hints import again
 from conclave.node.client.connection import Connection
 from conclave.node.client.etcd_client import (
     PAGE_BYTES_MAX,
@@ -130,7 +131,7 @@ class History:
                 first = max(error.revision, first + 1)
                 if first > newest:
                     break
-        raise Conflict("the history was compacted while it was read", hint="run the command again")
+        raise Conflict("the history was compacted while it was read", hint=again())
 
     def _changes(self, key: bytes, range_end: bytes, after: int, last: int) -> list[Version]:
         """Only a watch shows a key that no longer exists. Its progress tells that it has ended."""
@@ -305,7 +306,7 @@ class Snapshot:
 
     def _reading(self) -> AbstractContextManager[None]:
         request = self._request
-        return reading(Path(request.snapshot), request.command("--dry-run", snapshot="-"))
+        return reading(Path(request.snapshot), request.command(dry_run=True, snapshot="-"))
 
     @contextmanager
     def _decoding(self) -> Iterator[None]:

@@ -18,11 +18,11 @@ from typing import Final, NamedTuple
 
 from conclave import progress
 from conclave.cluster.backups import catalogue
+from conclave.cluster.backups.archive import Archive
 from conclave.cluster.backups.destination.encryption import Identity
 from conclave.cluster.backups.histories.choice import current_line
 from conclave.cluster.backups.label import Backup
 from conclave.cluster.backups.record import read_record
-from conclave.cluster.backups.shelf import Shelf
 from conclave.cluster.backups.state import Wanted, fetching, reader_of
 from conclave.cluster.keys.objects.parent import Keys, Parent, parents_of
 from conclave.cluster.keys.request import Request
@@ -31,6 +31,7 @@ from conclave.cluster.kubernetes.layout import DEFINITIONS
 from conclave.cluster.kubernetes.stored import is_encrypted, read_stored
 from conclave.cluster.model.backup import LATEST
 from conclave.cluster.model.errors import BadRequest, ClusterError, Conflict, NotExact
+from conclave.cluster.model.hints import Hint
 from conclave.cluster.times.lookup import Nearby
 from conclave.node.errors import ConfigError
 from conclave.node.machine.interval import prefix_range
@@ -111,8 +112,11 @@ def _in_cluster(
     if now is not None and _uid(now) == _uid(found[0].state):
         raise Conflict(
             f"{parent} exists again since its deletion, so the state to restore is unclear",
-            hint=f"{request.command(revision=found[0].last)}  # the state before that deletion; it "
-            "takes back the changes since. For a later state, use --at",
+            hint=Hint(
+                request.command(revision=found[0].last),
+                "  # the state before that deletion; it takes back the changes since. For a later "
+                "state, use --at",
+            ),
         )
     return search.result(*found)
 
@@ -216,16 +220,16 @@ class _Search:
         yield from newest
         if backups is None or self.oldest == 1:
             return
-        shelf, directory, usable = _usable(backups)
+        archive, directory, usable = _usable(backups)
         identity, total = Identity(backups.wanted.identity), len(usable)
         self._history = usable[-1].label.history_id if usable and not backups.present else None
         while usable:
             progress.report("searching the backups", total - len(usable), total)
             backup = usable.pop()
-            earlier = shelf.reach(usable[-1], intact=True) if usable else 0
+            earlier = archive.reach(usable[-1], intact=True) if usable else 0
             try:
                 with fetching(directory, Path(gettempdir())):
-                    periods = self._of_backup(shelf, backup, identity, earlier)
+                    periods = self._of_backup(archive, backup, identity, earlier)
             except ConfigError as error:
                 self._warnings.append(f"a backup was skipped: {error}")
                 continue
@@ -234,47 +238,49 @@ class _Search:
                 yield period
 
     def _of_backup(
-        self, shelf: Shelf, backup: Backup, identity: Identity, earlier: int
+        self, archive: Archive, backup: Backup, identity: Identity, earlier: int
     ) -> list[Period]:
         """The periods before `oldest`, in a snapshot and its changes. The backup before it leads up
         to the revision `earlier`."""
         known, label = self._earliest, backup.label
-        end, reach = known.first if known else inf, shelf.reach(backup, intact=True)
+        end, reach = known.first if known else inf, archive.reach(backup, intact=True)
         if max(label.compacted, 1) >= end:
             return []
         changes: list[Version] = []
-        for file in shelf.after(backup, intact=True):
-            for batch in shelf.batches(file, identity) if file.after < end else ():
+        for file in archive.after(backup, intact=True):
+            for batch in archive.batches(file, identity) if file.after < end else ():
                 changes += _changes_in(batch.events, self._key, label.revision, end)
         if known and end <= reach and label.revision <= earlier and not changes:
             # The snapshot adds nothing, so it is not unpacked.
-            return [Period(label.revision, known.first - 1, known.state)] * (label.revision < end)
-        snapshot = Snapshot(self._request, shelf.snapshot(backup, identity, Path(gettempdir())))
+            if label.revision >= end:
+                return []
+            return [Period(label.revision, known.first - 1, known.state)]
+        snapshot = Snapshot(self._request, archive.snapshot(backup, identity, Path(gettempdir())))
         return list(_periods([*snapshot.versions(self._key), *changes], int(min(reach, end - 1))))
 
 
-def _usable(backups: Backups) -> tuple[Shelf, str, list[Backup]]:
-    """Their shelf, its directory, and the snapshots to search, the oldest first."""
+def _usable(backups: Backups) -> tuple[Archive, str, list[Backup]]:
+    """Their archive, its directory, and the snapshots to search, the oldest first."""
     reader, asked = reader_of(*backups[:3], Path(gettempdir()), present=backups.present)
     history = current_line(reader.holdings, asked)[0]
     intact = [each for each in history.snapshots if not each.is_damaged]
-    return reader.shelf, reader.holdings.location, intact
+    return reader.archive, reader.holdings.location, intact
 
 
 def _definitions_in(request: Request, backups: Backups) -> Iterator[Keys]:
     """Yield the states of all definitions in each backup, the newest backup first."""
-    shelf, directory, usable = _usable(backups)
+    archive, directory, usable = _usable(backups)
     identity, prefix = Identity(backups.wanted.identity), request.layout.key(DEFINITIONS, "")
     for number, backup in enumerate(reversed(usable)):
         progress.report("searching the backups", number, len(usable))
         states: list[kv_pb2.KeyValue] = []
         # The search for the deletion reports a backup that cannot be read.
         with suppress(ConfigError), fetching(directory, Path(gettempdir())):
-            for file in shelf.after(backup, intact=True):
-                for batch in shelf.batches(file, identity):
+            for file in archive.after(backup, intact=True):
+                for batch in archive.batches(file, identity):
                     found = _events_with(prefix, batch.events)
                     states += (e.kv for e in found if e.kv.key.startswith(prefix) and not e.type)
-            built = shelf.snapshot(backup, identity, Path(gettempdir()))
+            built = archive.snapshot(backup, identity, Path(gettempdir()))
             states += Snapshot(request, built).states(prefix)
         yield states
 

@@ -36,6 +36,7 @@ from conclave.cluster.kubernetes.layout import (
 )
 from conclave.cluster.kubernetes.stored import Owner, is_encrypted, read_stored
 from conclave.cluster.model.errors import BadRequest
+from conclave.cluster.model.hints import Hint
 from conclave.node.machine.interval import prefix_range
 from conclave.node.proto import kv_pb2
 
@@ -72,7 +73,7 @@ class KindSelection(Selection):
         if layout != Layout.at(DEFAULT_PREFIX) and not has_namespaces(self._history, layout):
             raise BadRequest(
                 f"{self._request.etcd_prefix} has no Namespaces, so kube-apiserver does not use it",
-                hint=f"check it; or {self._request.for_key(layout.prefix, prefix=True)}",
+                hint=Hint("check it; or ", self._request.for_key(layout.prefix, prefix=True)),
             )
         for each in self._definitions(Source(self._history, 0)):
             objects = prefix_range(self._layout.key(directory_of_objects(each), ""))

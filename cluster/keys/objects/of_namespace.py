@@ -18,6 +18,7 @@ from conclave.cluster.kubernetes.kinds import is_of_kind, kind_at
 from conclave.cluster.kubernetes.layout import NAMESPACES, VOLUMES, Place
 from conclave.cluster.kubernetes.stored import Stored, is_encrypted, read_stored
 from conclave.cluster.model.errors import BadRequest
+from conclave.cluster.model.hints import Hint
 from conclave.node.machine.interval import prefix_end, prefix_range
 from conclave.node.proto import kv_pb2
 from conclave.wording import listed
@@ -102,14 +103,14 @@ class NamespaceSelection(Selection):
         request, parent = self._request, self._parent
         state = request.state_text(revision)
         if own is None:
-            hint = f"check the name and --etcd-prefix; or {request.before_deletion()}"
+            hint = Hint("check the name and --etcd-prefix; or ", request.before_deletion())
             raise BadRequest(f"{parent} does not exist at {state}", hint=hint)
         parent.check_source(own, request, revision)
         is_narrow = request.kinds or request.key
         is_itself = is_narrow and self._fits(self.place(parent.key), read_stored(own))
         if is_narrow and not (matches or is_itself or request.delete_extras):
             kinds = listed(sorted(self._other_kinds))
-            hint = f"check the kind and the name. It has {kinds or 'no objects'}"
+            hint = Hint(f"check the kind and the name. It has {kinds or 'no objects'}")
             raise BadRequest(f"{parent} has no such object at {state}", hint=hint)
 
     # All keys of the namespace.

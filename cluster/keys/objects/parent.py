@@ -24,7 +24,7 @@ from conclave.cluster.kubernetes.layout import (
 )
 from conclave.cluster.kubernetes.stored import read_stored
 from conclave.cluster.model.errors import BadRequest, Conflict
-from conclave.cluster.model.hints import joined
+from conclave.cluster.model.hints import Hint, again, joined, then
 from conclave.node.machine.interval import prefix_range
 from conclave.node.proto import kv_pb2
 from conclave.wording import listed
@@ -53,9 +53,9 @@ class Parent(NamedTuple):
         return f"{self.kind} {self.name}"
 
     @property
-    def waiting_hint(self) -> str:
+    def waiting_hint(self) -> Hint:
         wait = joined(("kubectl", "wait", "--for=delete", f"{self.kind.lower()}/{self.name}"))
-        return f"{wait}, then run the command again"
+        return then(wait, again())
 
     def check_present(self, value: bytes, objects: Keys) -> None:
         """Raise `Conflict` if it is being deleted. Only then are its `objects` read."""

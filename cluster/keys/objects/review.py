@@ -21,7 +21,7 @@ from conclave.cluster.keys.request import Request
 from conclave.cluster.keys.sources import History, Source, if_permitted
 from conclave.cluster.kubernetes.layout import DEFINITIONS, NAMESPACES, SERVICES, Layout, Place
 from conclave.cluster.kubernetes.stored import Stored, is_encrypted, read_stored
-from conclave.cluster.model.hints import joined
+from conclave.cluster.model.hints import Hint, joined
 from conclave.node.machine.interval import prefix_range
 from conclave.node.proto import kv_pb2
 
@@ -74,7 +74,7 @@ class Review:
                 f"rejects new objects in it; to bring back all of it: {self._whole(key)}"
             )
 
-    def refuse(self, key: bytes, reason: str, hint: str) -> None:
+    def refuse(self, key: bytes, reason: str, hint: Hint | str) -> None:
         self._omit([(key, Omission("refused", reason, hint))])
 
     def _omit(self, found: Iterable[tuple[bytes, Omission]]) -> None:
@@ -89,9 +89,11 @@ class Review:
         layout, place = self._locate(key, wanted)
         if wanted and wanted.deleted_s is not None:
             began = datetime.fromtimestamp(wanted.deleted_s, UTC)
-            hint = f"choose a time before {began:%Y-%m-%dT%H:%M:%SZ}, when its deletion began"
+            hint = Hint(f"choose a time before {began:%Y-%m-%dT%H:%M:%SZ}, when its deletion began")
             if _is_namespace(wanted):
-                hint = f"{self._request.for_namespace(wanted.name, layout)}  # from before that"
+                hint = Hint(
+                    self._request.for_namespace(wanted.name, layout), "  # from before that"
+                )
             self.refuse(key, "it was already being deleted in that state", hint)
         elif present and present.deleted_s is not None:
             self.refuse(key, "it is being deleted now", waiting_hint(present))
@@ -147,7 +149,7 @@ class Review:
                 "not checked"
             )
 
-    def _whole(self, key: bytes) -> str:
+    def _whole(self, key: bytes) -> Hint:
         layout, name = self._missing_namespaces[key]
         return self._request.for_namespace(name, layout)
 

@@ -36,6 +36,7 @@ from conclave.cluster.kubernetes.layout import (
 )
 from conclave.cluster.kubernetes.stored import Stored, is_encrypted, read_stored
 from conclave.cluster.model.errors import Conflict
+from conclave.cluster.model.hints import Hint
 from conclave.cluster.model.restored_keys import KeyOutcome, KindCount
 from conclave.node.proto import kv_pb2
 from conclave.wording import counted, listed
@@ -112,7 +113,7 @@ class SelectionReview(Review):
             self.refuse(
                 key,
                 "conclave cannot read its encoding, so it cannot check it",
-                f"{self._request.for_key(key)}  # writes it without a check",
+                Hint(self._request.for_key(key), "  # writes it without a check"),
             )
 
     def _record(self, write: Write, place: Place, kind: str) -> Planned:
@@ -132,8 +133,8 @@ class SelectionReview(Review):
             )
         elif place.directory == CLAIMS and wanted and (name := volumes.volume_of(value)):
             volume = self._history.get(self._layout.key(VOLUMES, name))
-            if volume and (obstacle := volumes.obstacle(wanted.uid, volume.value)):
-                self.refuse(key, *obstacle)
+            if volume and (refusal := volumes.refusal(wanted.uid, volume.value)):
+                self.refuse(key, *refusal)
         elif place.directory == "secrets" and (account := account_of(value)):
             self._accounts[key] = account
         elif place.directory == "cronjobs":
@@ -226,7 +227,7 @@ class SelectionReview(Review):
             elif not is_served(each.directory):
                 command = self._request.for_key(self._layout.definition_key(each.directory))
                 reason = "its CustomResourceDefinition does not exist, or is being deleted"
-                self.refuse(key, reason, f"install it again; or {command}")
+                self.refuse(key, reason, Hint("install it again; or ", command))
 
     def _check_parents(self) -> None:
         for parent in self.selection.parents:

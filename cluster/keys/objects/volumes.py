@@ -39,7 +39,7 @@ def volume_of(claim: bytes) -> str:
     return str(field_at(document_of(claim), "spec", "volumeName") or "")
 
 
-def obstacle(claim_uid: str, volume: bytes) -> tuple[str, str] | None:
+def refusal(claim_uid: str, volume: bytes) -> tuple[str, str] | None:
     """Why a claim cannot have an existing volume, and what to do; None = it can."""
     if (stored := read_stored(volume)) is None:
         return None

@@ -17,7 +17,7 @@ from tests.support.restored_store import Store
 def store(request, tmp_path, monkeypatch):
     """No controller runs here, so nothing has to wait for one."""
     monkeypatch.setattr(order, "PAUSE_S", 0)
-    monkeypatch.setattr(restore, "LOOK_AGAIN_S", 0)
+    monkeypatch.setattr(restore, "READ_AGAIN_S", 0)
     monkeypatch.setattr(sources, "PROGRESS_S", 0.02)
     with ExitStack() as stack:
         if request.param == "etcd":

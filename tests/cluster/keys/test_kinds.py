@@ -151,7 +151,7 @@ def test_owned_definition_is_refused_with_the_command_that_restores_its_objects(
     twin = WIDGETS.replace(b".com", b".org"), twin[1].replace(b"s.example.com", b"s.example.org")
     revision = lose(store, custom("", "first"), twin, found=definition(scope="Cluster"))
 
-    assert f"--kind=widgets.example.org --rev {revision} " in store.refusals(**kind())[twin[0]]
+    assert f"--kind widgets.example.org --rev {revision} " in store.refusals(**kind())[twin[0]]
 
 
 def test_undo_deletes_the_owned_objects_that_a_second_run_has_created(store):
@@ -224,7 +224,7 @@ def test_built_in_kind_needs_a_time_and_returns_in_all_namespaces(store):
     report = store.restore(**kind("ConfigMap", "clusterroles", revision=revision))
 
     assert store.values() == dict([SHOP, OTHER, *pairs])
-    assert "kv restore --kind=ConfigMap --kind=clusterroles --rev" in report["undo"]
+    assert "kv restore --kind ConfigMap --kind clusterroles --rev" in report["undo"]
     undo = {"revision": report["revision"] - 1, "until": report["revision"], "delete_extras": True}
     store.restore(**kind("ConfigMap", "clusterroles", **undo))
     assert store.values() == dict([SHOP, OTHER])
