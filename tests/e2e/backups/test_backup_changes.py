@@ -165,6 +165,24 @@ def test_lost_host_comes_back_from_s3_with_its_users(home, other_host, tmp_path)
     assert sum(b"only the key shows" in each for each in opened) == 1
 
 
+def test_running_cluster_is_restored_from_s3_and_the_undo_names_it(home, tmp_path):
+    url = f"s3://{BUCKET}/backups"
+    with running_s3(tmp_path / "s3") as server:
+        home.environment |= server.environment
+        home.done(*up(), *SCHEDULE, url)
+        flush(home)
+        home.done("kv", "put", "key", "old")
+        home.done("kv", "put", "key", "new")
+
+        done = home.document("snapshot", "restore", url, "--rev", "2", "--yes")
+
+        assert done["path"] == done["backup"]["path"]
+        assert "old" in home.done("kv", "get", "key")
+        assert " -c default" in done["undo"]
+        assert home.shell(done["undo"]).returncode == 0
+        assert "new" in home.done("kv", "get", "key")
+
+
 def test_damaged_file_is_named_and_refuses_the_states_behind_it(home, tmp_path):
     home.done(*up(), *SCHEDULE, "backups")
     cluster = Cluster("default")
