@@ -19,10 +19,19 @@ Get started:
   conclave status                 Show the leader, health and heartbeat latency.
   conclave kill leader            Crash a node.
   conclave start down             Start it again.
+  conclave restart all --rolling  Restart one node at a time, and keep serving.
   conclave drill run leader-kill  Kill under load, and check for lost writes.
+  conclave drill service NAME     Test your service for common etcd client bugs.
   conclave env                    Print the endpoints and the management socket.
   conclave down                   Stop the cluster."""
 EPILOG = """\
+\b
+If something seems wrong:
+  health    Does the cluster serve? Its exit code tells a script.
+  diagnose  Why is it slow? Observes the members, and names the cause.
+  check     Are its responses consistent? Writes test keys.
+  doctor    Can this machine run a cluster? Needs none.
+
 Commands take a node's name, such as n2, or a selector: leader, followers, any-follower, minority,
 majority, down or all.
 

@@ -105,6 +105,23 @@ def test_help_shows_only_commands_that_exist(run: RunConclave) -> None:
     assert [line for line in shown if run(*line.split(), "--help").exit_code != Exit.DONE] == []
 
 
+def test_help_leads_to_service_drills_and_rolling_restarts(run: RunConclave) -> None:
+    start = run("--help").stdout.split("\n\n")[1]
+
+    assert "conclave drill service NAME" in start
+    assert "conclave restart all --rolling" in start
+    assert len(start.splitlines()) <= 10
+
+
+def test_help_tells_the_four_checks_apart(run: RunConclave) -> None:
+    section = run("--help").stdout.partition("If something seems wrong:\n")[2].split("\n\n")[0]
+
+    questions = dict(re.findall(r"^ +(\w+) +(.+\?)", section, re.MULTILINE))
+
+    assert list(questions) == ["health", "diagnose", "check", "doctor"]
+    assert len(set(questions.values())) == 4
+
+
 def test_help_shows_only_selectors_that_exist(run: RunConclave) -> None:
     listed = " ".join(run("--help").stdout.split()).partition("or a selector: ")[2].split(".")[0]
 
