@@ -5,4 +5,9 @@
          └──────────────────────────── commands ───────────────────────────────┘
 
 The supervisor keeps the samples of the two curves.
+
+    app     the screen and its keys
+    cell    its texts
+    dialog  the screens that open over it
+    feed    follows the supervisor
 """
