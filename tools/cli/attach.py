@@ -18,6 +18,7 @@ from conclave.cluster.directories.known_clusters import describe, stored_capabil
 from conclave.cluster.host import exit_message, systemd
 from conclave.cluster.model.document import EVENT_SNAPSHOT
 from conclave.cluster.model.errors import ClusterError, NotRunning
+from conclave.cluster.model.hints import Hint, command
 from conclave.tools.cli.framework.exit import Failure
 from conclave.tools.cli.framework.session import Session, encode
 from conclave.tools.terminal.signals import Terminated
@@ -82,7 +83,9 @@ def show_until_end(session: Session, client: ClusterClient) -> None:
     if last.get("type") != LAST_EVENT or "reason" in last or "reconnects" in last:
         cause = str(last.get("reason", "")) or exit_message.read(client.runtime)
         raise Failure(
-            "the supervisor exited unexpectedly", cause=cause, hint="conclave up, conclave doctor"
+            "the supervisor exited unexpectedly",
+            cause=cause,
+            hint=Hint(command("up"), ", ", command("doctor")),
         )
 
 
@@ -91,7 +94,7 @@ def await_successor(client: ClusterClient) -> bool:
     end_s = time.monotonic() + SUCCESSOR_S
     while time.monotonic() < end_s and not exit_message.read(client.runtime):
         with contextlib.suppress(ClusterError):
-            client.call("ping")
+            client.ping()
             return True
         time.sleep(0.1)
     return False

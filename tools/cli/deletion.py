@@ -20,6 +20,7 @@ from conclave.cluster.directories.known_clusters import (
 from conclave.cluster.directories.missing import check_location, missing_directory, older_copy
 from conclave.cluster.directories.removal import deletable_paths, remove
 from conclave.cluster.model.errors import NotRunning
+from conclave.cluster.model.hints import again, command
 from conclave.tools.cli.framework.chosen_cluster import is_guess
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session
@@ -75,11 +76,11 @@ def take_down(
         if wipe:
             wiped.delete(name)
         if wipe and (older := older_copy(name)):
-            session.warn([f"an older copy remains in {older}; to delete it: conclave rm -c {name}"])
+            session.warn([f"an older copy remains in {older}; to delete it: {command('rm', name)}"])
         return was_running
     except (KeyboardInterrupt, Terminated):
-        again = f"conclave down{' --wipe' * wipe} -c {name}"
-        session.note(f"interrupted: {_state_text(name, wipe)}; to complete the work: {again}")
+        rest = command("down", wipe=wipe).on(name)
+        session.note(f"interrupted: {_state_text(name, wipe)}; to complete the work: {rest}")
         raise
 
 
@@ -89,7 +90,7 @@ def _set_aside(session: Session, name: str, timeout: float) -> bool:
     place = wiped.new_place(name, known.directory, ephemeral=ephemeral)
     try:
         if ephemeral:  # its supervisor deletes the data when it exits
-            ClusterClient(name).call("stop", nodes=["all"])
+            ClusterClient(name).stop(["all"])
             wiped.copy_aside(name, known.directory, place)
         was_running = _take_down(name, False, timeout)
         if not ephemeral:
@@ -98,7 +99,8 @@ def _set_aside(session: Session, name: str, timeout: float) -> bool:
         return was_running
     except (KeyboardInterrupt, Terminated):
         if not wiped.is_whole(place):
-            session.name_guess(f"interrupted: the data of {name} is whole; conclave up -c {name}")
+            start = command("up").on(name)
+            session.name_guess(f"interrupted: the data of {name} is whole; {start}")
         raise
     finally:
         if wiped.is_whole(place):
@@ -106,7 +108,7 @@ def _set_aside(session: Session, name: str, timeout: float) -> bool:
                 f"cluster {name} was not named with -c, so its data was set aside\n"
                 f"  to bring it back: {wiped.return_command(name, place)}\n"
                 f"  to delete it for good: rm -r {quote(str(place))}\n"
-                f"  conclave doctor lists it, also after a new {name} was created"
+                f"  `conclave doctor` lists it, also after a new {name} was created"
             )
 
 
@@ -137,7 +139,7 @@ def _take_down(name: str, wipe: bool, timeout: float, allow_data_loss: bool = Fa
         raise Failure(
             f"cluster {name!r} was stopped, but not all of its data could be deleted",
             cause=f"{left[0]} still exists",
-            hint=f"conclave rm -c {name}",
+            hint=command("rm", name),
         )
     return True
 
@@ -176,7 +178,7 @@ def confirm(session: Session, question: str, yes: bool, no: str = "nothing was d
             f"--yes is required to {question}",
             code=Exit.USAGE,
             cause="cannot prompt for confirmation in non-interactive mode",
-            hint="rerun with --yes",
+            hint=again(yes=True),
         )
     if not click.confirm(printable(f"{question[0].upper()}{question[1:]}?"), err=True):
         raise Failure(no, cause="canceled at the prompt")

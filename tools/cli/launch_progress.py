@@ -16,8 +16,8 @@ from typing import TYPE_CHECKING, cast
 
 from conclave.cluster.client.launch import launch
 from conclave.cluster.model.document import Progress, StatusDocument
+from conclave.cluster.model.hints import Hint, command
 from conclave.cluster.settings.variables import etcdctl_variables
-from conclave.tools.cli.framework.chosen_cluster import DEFAULT
 from conclave.tools.cli.framework.session import Session
 from conclave.tools.own_program import conclave_command
 from conclave.tools.terminal.progress_bar import WorkBar
@@ -34,7 +34,12 @@ if TYPE_CHECKING:
 
 
 LABEL_WIDTH = 28
-NEXT_COMMANDS = ("status", "kill leader", "logs -f", "down")
+NEXT_COMMANDS = (
+    command("status"),
+    command("kill", "leader"),
+    command("logs", f=True),
+    command("down"),
+)
 
 
 @dataclass(slots=True)
@@ -110,14 +115,14 @@ def ready_lines(launch: Launch, status: StatusDocument, paint: Paint = PLAIN) ->
         took = f"{launch.ready_ms / 1000:.2f} s"
         head = f"{paint('Ready', 'green', 'bold')} in {took}, {nodes}, data {place}"
     name = status["cluster"]
-    conclave = runnable("conclave") + (f" -c {shlex.quote(name)}" if name != DEFAULT else "")
     variables = etcdctl_variables(status["endpoints"], status["tls"])
     endpoints = variables.pop("ETCDCTL_ENDPOINTS")
-    tries = etcdctl_lines(runnable("etcdctl")) if find_program("etcdctl") else kv_lines(conclave)
-    steps = " · ".join(f"{conclave} {command}" for command in NEXT_COMMANDS)
+    tries = etcdctl_lines(runnable("etcdctl")) if find_program("etcdctl") else kv_lines(name)
+    steps = " · ".join(runnable_line(each, name) for each in NEXT_COMMANDS)
+    env = runnable_line(command("env"), name)
     return [
         head,
-        f'  export ETCDCTL_ENDPOINTS={shlex.quote(endpoints)}     # or: eval "$({conclave} env)"',
+        f'  export ETCDCTL_ENDPOINTS={shlex.quote(endpoints)}     # or: eval "$({env})"',
         *tls_lines(variables),
         *(f"  {line}" for line in reach_lines(status)),
         *(f"  {line}" for line in tries),
@@ -131,12 +136,12 @@ def tls_lines(variables: Mapping[str, str]) -> list[str]:
     return [f"  export {' '.join(pairs)}"] if pairs else []
 
 
-def kv_lines(conclave: str) -> list[str]:
+def kv_lines(cluster: str) -> list[str]:
     """Commands to paste on a machine without etcdctl."""
     return [
-        f"{conclave} kv put greeting hello",
-        f"{conclave} kv get greeting",
-        f"{conclave} kv watch greeting --rev 1",
+        runnable_line(command("kv.put", "greeting", "hello"), cluster),
+        runnable_line(command("kv.get", "greeting"), cluster),
+        runnable_line(command("kv.watch", "greeting", rev=1), cluster),
     ]
 
 
@@ -157,15 +162,26 @@ def find_program(program: str) -> str | None:
     return shutil.which(program) or shutil.which(program, path=os.path.dirname(sys.executable))
 
 
-def runnable(program: str) -> str:
-    """How to call a program: by name if it is on PATH, else by its quoted path.
+def directory_prefix(program: str) -> str:
+    """The quoted directory to type before the name of a program; empty if it is on PATH.
 
     After `make up`, the virtual environment is not activated, so its programs are not on PATH.
     """
     beside = find_program(program)
     if beside is None or shutil.which(program):
-        return program
-    return shlex.quote(min(beside, os.path.relpath(beside), key=len))
+        return ""
+    directory = os.path.dirname(beside)
+    return shlex.quote(min(directory, os.path.relpath(directory), key=len)) + "/"
+
+
+def runnable(program: str) -> str:
+    """How to call a program: by name if it is on PATH, else by its path."""
+    return directory_prefix(program) + program
+
+
+def runnable_line(step: Hint, cluster: str) -> str:
+    """A command for a cluster, with the path of `conclave` if that is not on PATH."""
+    return f"{directory_prefix('conclave')}{step.on(cluster)}"
 
 
 def tilde(path: str) -> str:
@@ -226,7 +242,7 @@ def launch_cluster(
                 session.note(line, level)
     is_private = config.capabilities.runs_members and not config.admits_all_accounts
     if is_private and (obstacle := why_accounts_are_unknown()):
-        session.warn([f"{open_to_accounts(obstacle)}; try: {RESTRICT_ACCOUNTS}"])
+        session.warn([f"{open_to_accounts(obstacle)}; try: {RESTRICT_ACCOUNTS.on(config.name)}"])
     if not launched.already_up and launched.status and (etcd := launched.status.get("etcd")):
         from conclave.cluster.engine.binary import skipped_script
 

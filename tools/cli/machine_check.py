@@ -37,6 +37,7 @@ from conclave.cluster.model.errors import (
     StartFailed,
     Unreachable,
 )
+from conclave.cluster.model.hints import Hint, command, either
 from conclave.cluster.resources.ports import recall
 from conclave.cluster.settings.config import ClusterConfig, load, open_to, reach_of
 from conclave.cluster.settings.reach import is_known
@@ -69,18 +70,28 @@ SOCKET_NAME_LONGEST = 18
 SYNC_SLOW_MS = 10.0
 SYNCS = 20
 FIRST_PORTS = (2379, 22379, 32379)
+OTHER_DIRECTORY = command("up", data="DIR")
 RESPONSE_MS = 2_000
 """Time limit for each supervisor."""
 
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """The result of a check; `fix` is "" if nothing has to be done."""
+    """The result of a check."""
 
     check: str
     level: Level
     detail: str
-    fix: str = ""
+    advice: Hint | str = ""
+    """It is empty if nothing has to be done."""
+
+    @property
+    def fix(self) -> str:
+        """The advice as text."""
+        return str(self.advice)
+
+    def document(self) -> dict[str, str]:
+        return {"check": self.check, "level": self.level, "detail": self.detail, "fix": self.fix}
 
 
 def check_python(version: tuple[int, int, int]) -> Finding:
@@ -303,7 +314,7 @@ def check_stale(stale: Sequence[str]) -> Finding:
             "stale clusters",
             "warn",
             f"supervisor exited unexpectedly: {', '.join(stale)}",
-            f"conclave up -c {stale[0]} to restart it",
+            Hint(command("up").on(stale[0]), " to restart it"),
         )
     return Finding("stale clusters", "ok", "none")
 
@@ -316,9 +327,11 @@ def check_supervisors(running: Sequence[KnownCluster]) -> list[Finding]:
             ClusterClient(cluster.name, timeout_ms=RESPONSE_MS).status()
         except Unresponsive as error:
             level: Level = "fail" if error.data["paused"] else "warn"  # it may only be busy
-            found.append(Finding("supervisor", level, error.message, error.hint))
+            found.append(Finding("supervisor", level, error.message, error.advice.on(cluster.name)))
         except Unreachable as error:
-            found.append(Finding("supervisor", "warn", error.message, error.hint))
+            found.append(
+                Finding("supervisor", "warn", error.message, error.advice.on(cluster.name))
+            )
         except ClusterError:
             continue  # it has just ended, or belongs to another user
     return found
@@ -327,13 +340,13 @@ def check_supervisors(running: Sequence[KnownCluster]) -> list[Finding]:
 def check_disk(path: Path) -> list[Finding]:
     """The disk of the data directory has space, and syncs are fast."""
     if path.is_relative_to(HOMELESS):
-        fix = "set HOME, or conclave up --ephemeral, or conclave up --data DIR"
+        fix = either("set HOME", command("up", ephemeral=True), OTHER_DIRECTORY)
         return [Finding("disk", "warn", "there is no home directory for the data", fix)]
     home = nearest_existing(path)
     for folder in (home, *sorted(path.glob("n[0-9]*/"))):  # a node may have its own disk
         if not os.access(folder, os.W_OK):
             number = errno.EROFS if os.statvfs(folder).f_flag & os.ST_RDONLY else errno.EACCES
-            fix = unusable(folder, OSError(number, os.strerror(number))).hint
+            fix = unusable(folder, OSError(number, os.strerror(number))).advice
             return [Finding("disk", "fail", f"{folder} is not writable", fix)]
     disk = replace(disk_at(home), needed_bytes=DISK_WANTED)
     free, has_data = disk.free_bytes, cluster_at(path) is not None
@@ -341,17 +354,17 @@ def check_disk(path: Path) -> list[Finding]:
         times = sync_times_ms(home)
     except OSError as error:
         detail = f"{error.strerror} at {home}, with {format_bytes(free)} free"
-        return [Finding("disk", "fail", with_limit(detail), unusable(home, error).hint)]
+        return [Finding("disk", "fail", with_limit(detail), unusable(home, error).advice)]
     room = Finding("disk", "ok", f"{format_bytes(free)} free at {home}")
     if disk.lacks_space:
-        fix = or_elsewhere(free_space(home), path) if has_data else "conclave up --data DIR"
+        fix = Hint(or_elsewhere(free_space(home), path)) if has_data else OTHER_DIRECTORY
         room = Finding("disk", "warn", f"only {format_bytes(free)} free at {home}", fix)
     elif disk.lacks_inodes:
-        fix = f"free some inodes (df -i {quote(str(home))})"
+        fix = Hint(f"free some inodes (df -i {quote(str(home))})")
         room = Finding("disk", "warn", f"only {disk.free_inodes} inodes free at {home}", fix)
     sync = judge_sync(times)
     if sync.fix and has_data:
-        sync = replace(sync, fix=or_elsewhere("reduce the other load on that disk", path))
+        sync = replace(sync, advice=or_elsewhere("reduce the other load on that disk", path))
     return [room, sync]
 
 
@@ -373,7 +386,9 @@ def judge_sync(times: Sequence[float]) -> Finding:
     median, worst = times[len(times) // 2], times[-1]
     detail = f"p50 {median:.2f} ms, worst of {len(times)} {worst:.2f} ms"
     if median > SYNC_SLOW_MS:
-        return Finding("disk sync", "warn", f"slow: {detail}", "conclave up --data on a local SSD")
+        return Finding(
+            "disk sync", "warn", f"slow: {detail}", Hint(OTHER_DIRECTORY, " on a local SSD")
+        )
     return Finding("disk sync", "ok", detail)
 
 
@@ -385,14 +400,15 @@ def check_certificates(cluster: ClusterConfig, data: Path, now: float) -> Findin
     """
     from conclave.cluster.settings.expiry import Expiries, renewal  # loads cryptography
 
-    def finding(level: Level, text: str, fix: str = "") -> Finding:
-        return Finding("certificates", level, f"{cluster.name}: {text}", fix)
+    def finding(level: Level, text: str, fix: Hint | str = "") -> Finding:
+        advice = Hint(fix).on(cluster.name, is_ephemeral=cluster.ephemeral)
+        return Finding("certificates", level, f"{cluster.name}: {text}", advice)
 
     try:
         certificates = examine_tls(cluster.tls, data, cluster.host)
     except StartFailed as error:
         is_generated = cluster.tls.own
-        fix = renewal(cluster, [str(data / "tls/ca.crt")]) if is_generated else error.hint
+        fix = renewal(cluster, [str(data / "tls/ca.crt")]) if is_generated else error.advice
         return finding("fail", error.message, fix)
     if certificates is None:
         return finding("ok", "none: the cluster does not use TLS")
@@ -410,12 +426,12 @@ def check_clients(cluster: ClusterConfig) -> Finding:
     try:
         reach = reach_of(cluster)
     except BadRequest as error:
-        return Finding("clients", "fail", error.message, error.hint)
+        return Finding("clients", "fail", error.message, error.advice)
     if not reach.host:
         whose = "all accounts" if cluster.share or cluster.open_to_network else "your account"
         return Finding("clients", "ok", f"local clients only; {whose} without authentication")
     if not is_known(reach.host):
-        fix = "conclave up --advertise HOST, with a name that remote clients can resolve"
+        fix = Hint(command("up", advertise="HOST"), ", with a name that remote clients can resolve")
         return Finding("clients", "warn", f"cannot resolve host {reach.host}", fix)
     if reach.follows_bridges and not reach.guests_only:
         text = "containers on the bridge networks that exist when the cluster starts"
@@ -429,7 +445,7 @@ def check_files(data: Path) -> list[Finding]:
         load(data / "cluster.json")
         recall(data / "ports.json")
     except (Conflict, OSError) as error:
-        return [Finding("cluster files", "fail", str(error), getattr(error, "hint", ""))]
+        return [Finding("cluster files", "fail", str(error), getattr(error, "advice", ""))]
     return []
 
 
@@ -439,7 +455,7 @@ def check_etcdctl(found: str | None) -> Finding:
         return Finding(
             "etcdctl",
             "warn",
-            "not on PATH; conclave kv works without it",
+            "not on PATH; `conclave kv` works without it",
             "install your distribution's etcd-client, or a release of etcd",
         )
     return Finding("etcdctl", "ok", found)

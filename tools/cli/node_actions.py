@@ -14,6 +14,7 @@ import click
 from conclave.cluster.client.interruption import report_lines, report_of
 from conclave.cluster.model.document import Affected
 from conclave.cluster.model.errors import ClusterError, NoSuchNode
+from conclave.cluster.model.hints import Hint, command, separated
 from conclave.tools.cli.framework.chosen_cluster import connect
 from conclave.tools.cli.framework.completion import complete_selector
 from conclave.tools.cli.framework.exit import Exit, Failure
@@ -23,6 +24,11 @@ from conclave.tools.terminal.progress_bar import WorkBar
 from conclave.tools.terminal.signals import Terminated
 from conclave.tools.terminal.view.table import printable
 from conclave.wording import format_duration
+
+SHOW_STATUS = command("status")
+OTHER_REMOVALS = Hint(
+    "for a cluster: ", command("rm", "NAME"), "; for a service: ", command("service.rm", "NAME")
+)
 
 
 def joined(words: Sequence[str]) -> tuple[str, ...]:
@@ -60,7 +66,7 @@ member_timeout_option = click.option(
 )
 
 
-def run_on_nodes(session: Session, command: str, **params: Any) -> None:
+def run_on_nodes(session: Session, method: str, **params: Any) -> None:
     """Run a management command, and print the nodes that it affected, also if some of them failed.
 
     Raises:
@@ -68,40 +74,39 @@ def run_on_nodes(session: Session, command: str, **params: Any) -> None:
     """
     failure, client = None, connect(session, writes=bool(params.get("lose_disk")))
     try:
-        with WorkBar(" ".join([command, *params.get("nodes", ())]), shown=session.draws):
-            affected = cast(Affected, client.call(command, **params))
+        with WorkBar(" ".join([method, *params.get("nodes", ())]), shown=session.draws):
+            affected = cast(Affected, client.call(method, **params))
     except (KeyboardInterrupt, Terminated) as interruption:
         if params.get("rolling") or params.get("gap_ms"):
-            report_interruption(session, command, interruption, params.get("restart_after_ms"))
+            report_interruption(session, method, interruption, params.get("restart_after_ms"))
         raise
     except ClusterError as error:
-        if command == "remove" and isinstance(error, NoSuchNode):
-            others = "for a cluster: conclave rm NAME; for a service: conclave service rm NAME"
-            error.hint = "; ".join(filter(None, (error.hint, others)))
+        if method == "remove" and isinstance(error, NoSuchNode):
+            error.advice = separated("; ", error.advice, OTHER_REMOVALS)
         if "failed" not in error.data:
             raise
         affected = cast(Affected, error.data)
-        failure = failure_of(command, affected, error)
-    document = {"schema": f"conclave/{command}.v1", **affected}
-    session.done(document, affected_lines(command, affected))
+        failure = failure_of(method, affected, error)
+    document = {"schema": f"conclave/{method}.v1", **affected}
+    session.done(document, affected_lines(method, affected))
     if failure is not None:
         raise failure
 
 
-def interruption_failure(command: str, interruption: KeyboardInterrupt | Terminated) -> Failure:
+def interruption_failure(method: str, interruption: KeyboardInterrupt | Terminated) -> Failure:
     """The failure of an interrupted command. The caller adds the cause."""
     code = Exit(interruption.code) if isinstance(interruption, Terminated) else Exit.INTERRUPTED
-    return Failure(f"{command} was interrupted", code=code, hint="conclave status")
+    return Failure(f"{method} was interrupted", code=code, hint=SHOW_STATUS)
 
 
 def report_interruption(
     session: Session,
-    command: str,
+    method: str,
     interruption: KeyboardInterrupt | Terminated,
     restart_after_ms: int | None,
 ) -> None:
     """Print what an interrupted rolling command has done."""
-    failure = interruption_failure(command, interruption)
+    failure = interruption_failure(method, interruption)
     if (affected := report_of(interruption)) is None:
         failure.cause = "the supervisor did not report which nodes were completed"
     else:
@@ -112,14 +117,14 @@ def report_interruption(
         failure.cause = "\n".join(lines)
         failure.data = {"done": affected["done"], "failed": affected["failed"]}
         if session.json:
-            session.line(encode({"schema": f"conclave/{command}.v1", **affected}))
+            session.line(encode({"schema": f"conclave/{method}.v1", **affected}))
     session.fail(failure)
 
 
-def affected_lines(command: str, affected: Affected) -> list[str]:
+def affected_lines(method: str, affected: Affected) -> list[str]:
     """`kill leader → n2 (3 ms)`, and a line for nodes that were in the wanted state already."""
     nodes = " ".join(affected["resolved"]) or "no node"
-    head = f"{command} {affected['selector']} → {nodes} ({format_duration(affected['ms'])})"
+    head = f"{method} {affected['selector']} → {nodes} ({format_duration(affected['ms'])})"
     lines = [printable(head)]
     skipped = affected.get("skipped", {})
     lines += [printable(f"  skipped {name}: {why}") for name, why in skipped.items()]
@@ -131,14 +136,14 @@ def affected_lines(command: str, affected: Affected) -> list[str]:
     return lines
 
 
-def failure_of(command: str, affected: Affected, error: ClusterError) -> Failure:
+def failure_of(method: str, affected: Affected, error: ClusterError) -> Failure:
     """The failure of a command on some or all of its nodes, with the reason of each."""
     failed = affected["failed"]
     return Failure(
-        f"{command} failed on {', '.join(failed)}",
+        f"{method} failed on {', '.join(failed)}",
         code=Exit(error.exit_code),
         cause="\n".join(f"{name}: {reason}" for name, reason in failed.items()),
-        hint=error.hint,
+        hint=error.advice,
         data={"done": affected["done"], "failed": failed},
         socket_code=error.code,
     )

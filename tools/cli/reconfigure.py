@@ -12,6 +12,7 @@ from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.directories.known_clusters import describe
 from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.model.errors import NotRunning, Stopping, Unreachable, WaitTimeout
+from conclave.cluster.model.hints import again, command
 from conclave.cluster.model.reconfigured import Reconfigured
 from conclave.cluster.settings.config import (
     ANY_PORTS,
@@ -67,7 +68,7 @@ def check_settings(wanted: ClusterConfig, status: StatusDocument) -> None:
             f"{', '.join(others)}",
             code=Exit.CONFLICT,
             cause="a cluster reads its settings only when it starts",
-            hint=AFTER_DOWN if refusal(old, new) else "rerun this command with --rolling",
+            hint=AFTER_DOWN if refusal(old, new) else again(rolling=True),
         )
 
 
@@ -92,7 +93,7 @@ def reconfigure(
         check_settings(wanted, status)
         return None
     settings = differences(*compared(wanted, status["directory"]))
-    if not settings and status.get("operation") != "reconfigure":
+    if not settings and status["operation"] != "reconfigure":
         return None
     # A given value also counts if it is the present one: an unfinished change may have another.
     given = {FIELDS.get(name, name) for name, value in ctx.params.items() if value is not None}
@@ -105,11 +106,11 @@ def reconfigure(
         from conclave.tools.cli.node_actions import interruption_failure  # few commands need it
 
         failure = interruption_failure("up --rolling", interruption)
-        failure.cause, failure.hint = GOES_ON, "conclave wait healthy"
+        failure.cause, failure.advice = GOES_ON, command("wait", "healthy")
         session.fail(failure)
         raise
     except WaitTimeout as error:
-        error.message, error.hint = f"{error.message}; {GOES_ON}", "conclave wait healthy"
+        error.message, error.advice = f"{error.message}; {GOES_ON}", command("wait", "healthy")
         raise
     except (NotRunning, Stopping) as error:
         if not isinstance(error, Unreachable):

@@ -11,8 +11,9 @@ from conclave.cluster.host import exit_message
 from conclave.cluster.host.event import read_events
 from conclave.cluster.host.places import runtime_root
 from conclave.cluster.model.document import Event
+from conclave.cluster.model.names import NAME
 from conclave.cluster.settings.config import ClusterPaths
-from conclave.tools.cli.framework.exit import Exit, Failure
+from conclave.tools.cli.framework.errors import absence_failure
 
 
 def directory_of(name: str) -> Path:
@@ -25,17 +26,19 @@ def directory_of(name: str) -> Path:
         if cluster.name == name:
             return cluster.directory
     ended = exit_message.read(runtime_root() / name)
-    raise Failure(
-        f"cluster {name!r} not found",
-        code=Exit.NOT_RUNNING,
-        cause=f"its supervisor exited: {ended}" if ended else "",
-        hint="conclave up, conclave ls",
-    )
+    raise absence_failure(name, f"its supervisor exited: {ended}" if ended else "")
 
 
 def paths_of(name: str) -> ClusterPaths:
     """The files of a cluster, running or not. Raises as `directory_of`."""
     return ClusterPaths(directory_of(name), runtime_root() / name)
+
+
+def is_name(selector: str) -> bool:
+    """Whether a selector is the name of a node or service. Only a supervisor resolves others."""
+    from conclave.cluster.model.selector import WORDS  # few commands need it
+
+    return bool(NAME.fullmatch(selector)) and selector not in WORDS
 
 
 def moment_before(since_ms: float | None) -> datetime | None:

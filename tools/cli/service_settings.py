@@ -14,6 +14,7 @@ from conclave.cluster.client.client import SERVICE_MS
 from conclave.cluster.directories.known_clusters import describe
 from conclave.cluster.model.document import service_rows
 from conclave.cluster.model.errors import BadRequest, ClusterError, Conflict
+from conclave.cluster.model.hints import Hint, command
 from conclave.cluster.model.service_settings.command import SHELL_VARIABLES, command_text
 from conclave.cluster.model.service_settings.settings import ServiceSettings, start_order
 from conclave.cluster.model.service_settings.validation import validate
@@ -80,9 +81,8 @@ def start_services(
         running = name in rows and rows[name]["state"] not in DOWN_WORDS
         other = difference(settings, before) if settings and before and not launched else ""
         if other and running:
-            session.note(
-                f" ! service {name} {other}; to replace it: conclave service rm {name}, conclave up"
-            )
+            renew = Hint(command("service.rm", name), ", ", command("up")).on(client.name)
+            session.note(f" ! service {name} {other}; to replace it: {renew}")
             continue
         try:
             if other:
@@ -155,7 +155,10 @@ def configured(name: str, table: object) -> ServiceSettings:
             f"[services.{name}] in the settings file: "
             + str(error).removeprefix(f"service {name}: "),
             code=Exit.USAGE,
-            hint="add a [services.NAME] section with run = 'COMMAND' or "
-            "container = 'NAME'; conclave service add --help shows the other keys",
+            hint=Hint(
+                "add a [services.NAME] section with run = 'COMMAND' or container = 'NAME'; ",
+                command("service.add", help=True),
+                " shows the other keys",
+            ),
         ) from error
     return settings

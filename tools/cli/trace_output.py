@@ -151,7 +151,8 @@ class TraceOutput:
     def _explain_silence(self, *, earlier: bool) -> None:
         names = ", ".join(self._readers)
         cause = "A program must read its endpoints from ETCDCTL_ENDPOINTS or CONCLAVE_ENDPOINT_URLS"
-        cause += ", or from KUBECONFIG" * (self._events_path.parent / KUBE_FOLDER).is_dir()
+        if (self._events_path.parent / KUBE_FOLDER).is_dir():
+            cause += ", or from KUBECONFIG"
         period = " in this period" if earlier else ""
         self._session.note(f"note: the trace of {names} has no requests{period}. {cause}")
 

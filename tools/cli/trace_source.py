@@ -6,19 +6,23 @@ import re
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
-from shlex import quote
 
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.host.event import predecessor
 from conclave.cluster.host.trace_file import trace_path
 from conclave.cluster.model.errors import NoSuchNode, NotRunning
+from conclave.cluster.model.hints import Hint, command, either, then
 from conclave.cluster.model.names import NAME
 from conclave.cluster.model.service_settings.settings import ServiceSettings
 from conclave.cluster.services.stored import STORED, read_services
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session
+from conclave.tools.cli.recorded import is_name
 
-HOW_TO_TRACE = "conclave service add NAME --trace --run COMMAND, or conclave run --trace -- COMMAND"
+HOW_TO_TRACE = either(
+    command("service.add", "NAME", trace=True, run="COMMAND"),
+    command("run", "--", "COMMAND", trace=True),
+)
 
 
 def find_traces(
@@ -59,9 +63,9 @@ def has_records(path: Path) -> bool:
     return path.exists() or predecessor(path).exists()
 
 
-def container_hint(name: str) -> str:
+def container_hint(name: str) -> Hint:
     """Return the command that gives a container the endpoints of its trace."""
-    return f"conclave env --for container --trace {name} --shell env-file"
+    return command("env", for_="container", trace=name, shell="env-file")  # noqa: S604
 
 
 def _select(
@@ -78,11 +82,12 @@ def _select(
         if not names and isinstance(error, NoSuchNode):
             raise
         if not names:
-            raise Failure(
-                f"no trace of {word!r} in the stopped cluster {client.name!r}",
-                code=Exit.NOT_RUNNING,
-                hint=f"conclave trace {' '.join(on_disk)}" if on_disk else "conclave up",
-            ) from None
+            text = f"no trace of {word!r} in the stopped cluster {client.name!r}"
+            hint = command("trace", *on_disk) if on_disk else command("up")
+            if is_name(word):
+                data = {"selector": word, "nodes": list(on_disk)}
+                raise NoSuchNode(text, hint=hint, data=data) from None
+            raise Failure(text, code=Exit.NOT_RUNNING, hint=hint) from None
         traced = {name for each in stored.values() if each.trace for name in each.replica_names}
         paths = {name: trace_path(directory, name) for name in names if name in {*traced, *on_disk}}
         return paths, [name for name in names if name not in paths]
@@ -106,12 +111,15 @@ def _untraced(word: str, names: Sequence[str], stored: Mapping[str, ServiceSetti
     name = names[0] if names else word
     owners = (each for each in stored.values() if name in each.replica_names and not each.group)
     owner = next(owners, ServiceSettings(name=name))
-    again = f"conclave service rm {quote(owner.name)}, then conclave service add"
-    hint = f"{again} {quote(owner.name)} --trace …, or trace = true in conclave.toml"
     if owner.container:
-        hint = f"start the container with the variables of: {container_hint(name)}"
+        hint = Hint("start the container with the variables of: ", container_hint(name))
     elif {"kube", "exec", "apiserver"} <= {*owner.run}:
-        hint = "conclave kube down, then conclave kube up --trace"
+        hint = then(command("kube.down"), command("kube.up", trace=True))
+    else:
+        add = command("service.add", owner.name, trace=True)
+        hint = Hint(
+            then(command("service.rm", owner.name), add), " …, or trace = true in conclave.toml"
+        )
     return Failure(
         f"{word} is not traced", code=Exit.CONFLICT, hint=hint, data={"untraced": list(names)}
     )

@@ -15,6 +15,7 @@ from conclave.cluster.host.trace_file import trace_path
 from conclave.cluster.methods.services import OpenedTrace
 from conclave.cluster.model.document import StatusDocument, service_rows
 from conclave.cluster.model.errors import ClusterError, Conflict
+from conclave.cluster.model.hints import command
 from conclave.tools.cli.framework.session import Session
 from conclave.tools.cli.own_tap import TRACED
 from conclave.tools.cli.trace_output import TraceOutput
@@ -92,5 +93,5 @@ def _open_free(
                 continue
         return client.trace_open(name)  # again: the last holder of the lock may have closed it
     raise Conflict(
-        f"{NAMES_MAX} commands are already being traced", hint=f"conclave trace {first} --close"
+        f"{NAMES_MAX} commands are already being traced", hint=command("trace", first, close=True)
     )

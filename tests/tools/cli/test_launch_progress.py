@@ -57,10 +57,10 @@ def test_ready_lines_say_what_to_do_next(monkeypatch: pytest.MonkeyPatch, tmp_pa
     assert lines[0] == "Ready in 0.20 s, 3 nodes, data ~/default"
     assert lines[1] == (
         "  export ETCDCTL_ENDPOINTS=127.0.0.1:2379,127.0.0.1:22379,127.0.0.1:32379"
-        '     # or: eval "$(conclave env)"'
+        '     # or: eval "$(conclave env -c default)"'
     )
     assert lines[2] == "  etcdctl put greeting hello"
-    assert lines[-1].startswith("  next: conclave status · conclave kill leader")
+    assert lines[-1].startswith("  next: conclave status -c default · conclave kill leader -c")
 
 
 def test_ready_lines_use_conclave_kv_where_etcdctl_is_missing(monkeypatch, tmp_path) -> None:
@@ -69,7 +69,7 @@ def test_ready_lines_use_conclave_kv_where_etcdctl_is_missing(monkeypatch, tmp_p
 
     lines = ready_lines(Launch(), status_document() | {"cluster": "demo"})
 
-    assert lines[2] == "  conclave -c demo kv put greeting hello"
+    assert lines[2] == "  conclave kv put greeting hello -c demo"
     assert not [line for line in lines if "etcdctl" in line]
 
 

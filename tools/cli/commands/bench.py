@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from conclave.cluster.model.hints import command
 from conclave.tools.cli.framework.chosen_cluster import chosen_name
 from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.exit import Exit, Failure
@@ -110,7 +111,7 @@ def bench_command(session: Session, /, **options: Any) -> None:
     except ValueError as error:
         raise click.UsageError(str(error)) from error
     except BenchFailed as error:
-        raise Failure(f"benchmark failed: {error}", hint="conclave status") from error
+        raise Failure(f"benchmark failed: {error}", hint=command("status")) from error
     session.result(report.document(), [report.line()])
     check_errors(report)
 
@@ -157,5 +158,5 @@ def check_errors(report: Report) -> None:
         f"{sum(report.errors.values())} requests failed",
         code=Exit.PARTLY_DONE if report.requests else Exit.FAILED,
         cause="\n".join(counted),
-        hint="conclave status",
+        hint=command("status"),
     )

@@ -67,7 +67,7 @@ def check_command(session: Session, /, **options: Any) -> None:
                 client,
             )
     except NoLoad as error:
-        error.hint = hint
+        error.advice = hint
         raise
     session.result(report_document(report), report_lines(report, session.out))
     if report.exit_code:

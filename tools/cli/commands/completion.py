@@ -10,6 +10,7 @@ import click
 from click.shell_completion import get_completion_class
 
 from conclave.cluster.host.places import home_directory
+from conclave.cluster.model.hints import Hint, command
 from conclave.tools.cli.framework.command import COMPLETE_VARIABLE, Command
 from conclave.tools.cli.framework.errors import PROGRAM
 from conclave.tools.cli.framework.exit import Exit, Failure
@@ -39,7 +40,7 @@ def completion_command(session: Session, shell: str | None, install: bool) -> No
     except OSError as error:
         raise Failure(
             f"cannot write {path}: {error.strerror}",
-            hint=f"conclave completion {chosen} > FILE, and source FILE in your shell",
+            hint=Hint(command("completion", chosen), " > FILE, and source FILE in your shell"),
         ) from error
     note = [f"written to {path}; start a new shell to use it", *after_install(chosen, path)]
     session.result({**document, "path": str(path)}, note)
@@ -58,7 +59,7 @@ def own_shell(environment: Mapping[str, str]) -> str:
         "cannot detect a supported shell",
         code=Exit.USAGE,
         cause=f"SHELL is {name or 'not set'}",
-        hint="conclave completion bash, zsh or fish",
+        hint=Hint(command("completion", "bash"), ", zsh or fish"),
     )
 
 

@@ -50,24 +50,20 @@ def dashboard_command(
         except Untrusted as error:  # drills can run commands
             session.note(f"ignoring the drills in {offered}: {error.strerror}")
             offered = None
-    directory = os.getcwd() if offered else None
-    answer = client.call(
-        "dashboard",
-        port=port,
-        close=close,
-        directory=directory,
-        drills=str(offered) if offered else None,
-    )
+    directory = os.getcwd() if offered else ""
+    answer = client.dashboard(port, close, directory, drills=str(offered) if offered else "")
     document = {"schema": "conclave/dashboard.v1", **answer}
     if close:
         session.done(
             document, ["dashboard closed" if answer["closed"] else "the dashboard was not open"]
         )
         return
+    url = answer["url"]
+    assert url is not None  # it is open
     opened = not (no_open or session.json) and open_browser(
-        answer["url"], describe(client.name).socket.with_name("dashboard.html")
+        url, describe(client.name).socket.with_name("dashboard.html")
     )
-    session.result(document, ["opened in your browser" if opened else answer["url"]])
+    session.result(document, ["opened in your browser" if opened else url])
 
 
 def open_browser(url: str, file: Path) -> bool:

@@ -10,6 +10,7 @@ import click
 
 from conclave.cluster.model.diagnosis import DiagnosisDocument
 from conclave.cluster.model.errors import NotRunning
+from conclave.cluster.model.hints import Hint, command
 from conclave.tools.cli.external.options import external_options
 from conclave.tools.cli.framework.chosen_cluster import connect
 from conclave.tools.cli.framework.command import Command
@@ -103,8 +104,11 @@ def recorded(session: Session, options: dict[str, Any], since_ms: float) -> Diag
         raise Failure(
             "--since requires a supervisor's records, and --endpoints has none",
             code=Exit.USAGE,
-            hint="conclave connect NAME --endpoints URL, which records from then on; "
-            "later, conclave diagnose -c NAME --since 1h",
+            hint=Hint(
+                command("connect", "NAME", endpoints="URL"),
+                ", which records from then on; later, ",
+                command("diagnose", c="NAME", since="1h"),
+            ),
         )
     client, since_ms = connect(session), min(since_ms, SINCE_MS_MAX)
     try:

@@ -4,19 +4,20 @@ from __future__ import annotations
 
 import time
 from collections.abc import Mapping, Sequence
-from dataclasses import asdict
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 import click
 
+from conclave.cluster.model.hints import Hint, again, then
 from conclave.tools.cli.framework.chosen_cluster import created_name
 from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.exit import Failure
 from conclave.tools.cli.framework.session import Session, pass_session
 from conclave.tools.settings.click_types import PathType
 from conclave.tools.terminal.view.colour import Paint
-from conclave.tools.terminal.view.table import printable, row_lines, wrap
+from conclave.tools.terminal.view.table import printable, row_lines
 
 if TYPE_CHECKING:
     from conclave.cluster.settings.config import ClusterConfig
@@ -62,17 +63,18 @@ def doctor_command(session: Session, data: str | None) -> None:
         findings += check_set_aside(directory)
     if not data:
         findings += check_wiped(session.cluster or "*")
+    findings = [replace(each, advice=session.addressed(Hint(each.advice))) for each in findings]
     failed = [finding.check for finding in findings if finding.level == "fail"]
     document = {
         "schema": "conclave/doctor.v1",
         "fit": not failed,
-        "findings": [asdict(finding) for finding in findings],
+        "findings": [finding.document() for finding in findings],
     }
     session.result(document, finding_lines(findings, session.out))
     if failed:
         raise Failure(
             f"checks failed: {', '.join(failed)}",
-            hint="apply the fixes above, then rerun conclave doctor",
+            hint=then("apply the fixes above", again()),
         )
 
 
@@ -101,8 +103,6 @@ def finding_lines(findings: Sequence[Finding], paint: Paint) -> list[str]:
     for row, finding in zip(rows, findings, strict=True):
         lines += row
         if finding.fix:
-            # The first line of a wrapped path is a directory that must not be deleted or moved.
-            has_path = any(words in finding.fix for words in ("rm -r ", "mv ", "cp "))
-            width = None if has_path else paint.width
-            lines += wrap(f"   {paint('fix:', 'dim')} {finding.fix}", width)
+            # It is not wrapped: the first line of a path is a directory that must not be deleted.
+            lines.append(f"   {paint('fix:', 'dim')} {finding.fix}")
     return lines

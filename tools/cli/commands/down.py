@@ -8,6 +8,7 @@ import click
 
 from conclave.cluster.client.client import known_clusters
 from conclave.cluster.directories.known_clusters import describe, is_ephemeral
+from conclave.cluster.model.hints import Hint, command
 from conclave.tools.cli.deletion import (
     FORGOTTEN,
     allow_data_loss_option,
@@ -52,11 +53,13 @@ def down_command(
     scheduled backups lack writes.
     """
     if extra := click.get_current_context().args:
-        name = quote(extra[0])
+        name = extra[0]
         raise Failure(
-            f"down takes no arguments, got {name}",
+            f"down takes no arguments, got {quote(name)}",
             code=Exit.USAGE,
-            hint=f"for a cluster: conclave down -c {name}; for a node: conclave stop {name}",
+            hint=Hint(
+                "for a cluster: ", command("down", c=name), "; for a node: ", command("stop", name)
+            ),
         )
     if wipe and not every and session.cluster is None:
         session.require_settings()  # they may name the cluster

@@ -8,6 +8,7 @@ import click
 
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.model.document import StatusDocument
+from conclave.cluster.model.hints import command
 from conclave.cluster.settings.variables import (
     CLUSTER_VARIABLES,
     NO_CLUSTER,
@@ -89,9 +90,9 @@ def env_command(session: Session, shell: str, unset: bool, place: str, trace: st
         variables[ENDPOINTS] = variables["ETCDCTL_ENDPOINTS"]
     reach = status["reach"]
     if place == "network" and reach and reach["open_to"] == "containers":
+        allow = command("up", listen="ADDRESS").on(client.name)
         session.note(
-            "note: the cluster refuses connections from other machines; to allow them: conclave "
-            "up --listen ADDRESS"
+            f"note: the cluster refuses connections from other machines; to allow them: {allow}"
         )
     lines = [export_line(*pair, shell) for pair in variables.items()]
     # TLS variables of another cluster would keep etcdctl from connecting to this one.

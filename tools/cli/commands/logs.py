@@ -11,13 +11,14 @@ from pathlib import Path
 
 import click
 
-from conclave.cluster.model.errors import NotRunning
+from conclave.cluster.model.errors import NoSuchNode, NotRunning
+from conclave.cluster.model.hints import command
 from conclave.tools.cli.framework.chosen_cluster import connect
 from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.completion import complete_selector
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session, encode
-from conclave.tools.cli.recorded import directory_of, moment_before
+from conclave.tools.cli.recorded import directory_of, is_name, moment_before
 from conclave.tools.settings.click_types import duration
 from conclave.tools.terminal.view.log_view import LogLine, Tail, log_text, merged
 
@@ -72,7 +73,8 @@ def log_paths(session: Session, selectors: Sequence[str]) -> dict[str, Path]:
     """The log file of each node, from the supervisor or, while that is down, from the directory.
 
     Raises:
-        Failure: there is no such cluster or node.
+        Failure: there is no such cluster, or a selector needs a running one.
+        NoSuchNode: there is no such node.
     """
     client = connect(session)
     own = (
@@ -93,21 +95,24 @@ def logs_on_disk(name: str, nodes: Sequence[str]) -> dict[str, Path]:
     """Log files of a cluster that does not run.
 
     Raises:
-        Failure: there is no such cluster or node.
+        Failure: there is no such cluster, or a selector needs a running one.
+        NoSuchNode: there is no such node.
     """
     directory = directory_of(name)
     found = {path.parent.name: path for path in sorted(directory.glob("n*/log"))}
     chosen = list(found) if list(nodes) == ["all"] else nodes
     found |= {path.parent.name: path for path in sorted(directory.glob("services/*/log"))}
     missing = [node for node in chosen if node not in found]
-    if missing or not chosen:
-        raise Failure(
-            f"no logs found for {' '.join(missing) or 'any node'} in stopped cluster {name!r}",
-            code=Exit.NOT_RUNNING,
-            cause="a stopped cluster has no roles; use node names" if found else "",
-            hint=f"conclave logs {' '.join(found)}" if found else "conclave up",
-        )
-    return {node: found[node] for node in chosen}
+    if not missing and chosen:
+        return {node: found[node] for node in chosen}
+    text = f"no logs found for {' '.join(missing) or 'any node'} in stopped cluster {name!r}"
+    if not found:
+        raise Failure(text, code=Exit.NOT_RUNNING, hint=command("up"))
+    hint = command("logs", *found)
+    if unknown := next(filter(is_name, missing), None):
+        raise NoSuchNode(text, hint=hint, data={"selector": unknown, "nodes": list(found)})
+    cause = "a stopped cluster has no roles; use node names"
+    raise Failure(text, code=Exit.NOT_RUNNING, cause=cause, hint=hint)
 
 
 def line_filter(grep: str | None, since: datetime | None) -> Callable[[LogLine], bool]:

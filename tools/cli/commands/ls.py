@@ -12,6 +12,7 @@ from conclave.cluster.directories.known_clusters import stored_capabilities
 from conclave.cluster.directories.missing import absent_clusters
 from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.model.errors import ClusterError
+from conclave.cluster.model.hints import command
 from conclave.cluster.settings.config import load
 from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.session import Session, pass_session
@@ -46,7 +47,7 @@ def known_document(session: Session, known: KnownCluster) -> dict[str, Any]:
             status = ClusterClient(known.name, timeout_ms=ANSWER_MS).status()
         except Unresponsive as error:
             label = session.err("warning:", "yellow", "bold")
-            session.note(f"{label} {error.message}; {error.hint}")
+            session.note(f"{label} {error.message}; {error.advice.on(known.name)}")
         except ClusterError:
             status = None  # it has just exited, or cannot be reached from here
     return {
@@ -76,7 +77,7 @@ def stored_size(known: KnownCluster) -> int | None:
 def known_lines(session: Session, rows: list[dict[str, Any]]) -> list[str]:
     """The table of `ls`."""
     if not rows:
-        return ["no clusters; try: conclave up"]
+        return [f"no clusters; try: {command('up')}"]
     paint = session.out
     titles = ("NAME", "STATE", "HEALTH", "NODES", "LEADER", "UPTIME", "PORTS", "DATA")
     table = []

@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import asdict
-from shlex import join
 from threading import Timer
 from time import monotonic, strftime
 from typing import TYPE_CHECKING, Any
@@ -17,6 +16,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from conclave.cluster.model.errors import ClusterError
+from conclave.cluster.model.hints import Hint, again, command, either, then
 from conclave.tools.cli.framework.chosen_cluster import connect
 from conclave.tools.cli.framework.command import Command, Function, option_group
 from conclave.tools.cli.framework.errors import failure_from
@@ -251,20 +251,24 @@ def status_of(session: Session) -> StatusDocument:
     try:
         return connect(session).status()
     except ClusterError as error:
-        raise failure_from(error, session) from error
+        failure = failure_from(error, session)
+        failure.advice = session.addressed(failure.advice)
+        raise failure from error
 
 
-def rerun_hint(options: Mapping[str, Any]) -> str:
-    """Advise a new run. It may overwrite keys of the destination, so a backup comes first."""
+def rerun_hint(options: Mapping[str, Any], more: str | None = None) -> Hint:
+    """Advise a new run with `more` options. It may overwrite keys of the destination, so a backup
+    comes first."""
     dest = options["dest"]
-    words = ["conclave", "snapshot", "save", strftime("mirror-dest-%Y%m%d-%H%M%S.db")]
-    words += ["--endpoints" if ":" in dest else "-c", dest]
-    for name in ("cacert", "cert", "key"):
-        if path := options[f"dest_{name}"]:
-            words += [f"--{name}", str(path)]
+    access = {
+        name: str(path) for name in ("cacert", "cert", "key") if (path := options[f"dest_{name}"])
+    }
     if options["dest_user"] and ":" in dest:
-        words += ["--user", "root"]  # a snapshot needs the root role
-    return f"back up the destination with `{join(words)}`, then rerun the mirror"
+        access["user"] = "root"  # a snapshot needs the root role
+    place = {"endpoints": dest} if ":" in dest else {"c": dest}
+    save = command("snapshot.save", strftime("mirror-dest-%Y%m%d-%H%M%S.db"), **place, **access)
+    rerun = f"rerun the mirror with {more}" if more else "rerun the mirror"
+    return then(Hint("back up the destination with `", save, "`"), rerun)
 
 
 @contextmanager
@@ -287,7 +291,7 @@ def explained(options: Mapping[str, Any]) -> Iterator[None]:
             code=Exit.CONFLICT,
             cause="the source was restored or replaced, so the destination may have the only copy "
             "of some writes",
-            hint=f"{rerun_hint(options)} with --recopy --delete-extras",
+            hint=rerun_hint(options, "--recopy --delete-extras"),
         ) from error
     except DestinationChanged as error:
         raise Failure(
@@ -302,7 +306,7 @@ def explained(options: Mapping[str, Any]) -> Iterator[None]:
             code=Exit.CONFLICT,
             cause="the mirror was stopped for longer than the source keeps its history, or the "
             "source was recovered or restored",
-            hint=f"{rerun_hint(options)} with --delete-extras --on-compaction restart",
+            hint=rerun_hint(options, "--delete-extras --on-compaction restart"),
             data={"revision": error.revision, "compact_revision": error.compact_revision},
         ) from error
     except CheckpointConflict as error:
@@ -310,7 +314,7 @@ def explained(options: Mapping[str, Any]) -> Iterator[None]:
             str(error),
             code=Exit.CONFLICT,
             cause="another mirror writes to this destination, or did so in the past",
-            hint=f"use a different --dest-prefix, or {rerun_hint(options)} with --recopy",
+            hint=either("use a different --dest-prefix", rerun_hint(options, "--recopy")),
         ) from error
     except MirrorError as error:
         raise Failure(str(error), code=Exit.CONFLICT) from error
@@ -322,5 +326,5 @@ def explained(options: Mapping[str, Any]) -> Iterator[None]:
             "source or destination is unreachable",
             code=Exit.NOT_RUNNING,
             cause=str(error),
-            hint="rerun the command to resume from the checkpoint",
+            hint=Hint(again(), " to resume from the checkpoint"),
         ) from error

@@ -8,6 +8,7 @@ from typing import Any, get_args
 import click
 
 from conclave.cluster.model.document import PartitionShape
+from conclave.cluster.model.hints import command
 from conclave.tools.cli.fault_actions import change_faults, for_option
 from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.completion import complete_partition
@@ -38,11 +39,11 @@ def partition_command(session: Session, /, groups: tuple[str, ...], **params: An
     In a `bridge`, one node reaches both halves.
     """
     shape = groups[0] if groups in SHAPES else None
-    cut = () if shape else groups_of(groups)
+    cut = () if shape else groups_of(session, groups)
     change_faults(session, "partition", groups=cut, shape=shape, **params)
 
 
-def groups_of(words: Sequence[str]) -> list[tuple[str, ...]]:
+def groups_of(session: Session, words: Sequence[str]) -> list[tuple[str, ...]]:
     """The groups of selectors in `n1 n2/n3`.
 
     Raises:
@@ -50,7 +51,8 @@ def groups_of(words: Sequence[str]) -> list[tuple[str, ...]]:
     """
     links = [word for word in words if ":" in word]
     if links:
-        raise click.BadParameter(f"{links[0]} is a link: use conclave link {links[0]} --block")
+        block = session.addressed(command("link", links[0], block=True))
+        raise click.BadParameter(f"{links[0]} is a link: use {block}")
     groups = [joined(group.split()) for group in " ".join(words).split("/")]
     if not all(groups):
         raise click.BadParameter("a group is empty: expected groups such as n1 n2/n3")

@@ -2,10 +2,18 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 import click
 
 from conclave.cluster.client.client import ClusterClient
-from conclave.cluster.model.repair import AutoRepairDocument, PerformedStep, RepairDocument
+from conclave.cluster.model.hints import Hint, command
+from conclave.cluster.model.repair import (
+    AutoRepairDocument,
+    NextStep,
+    PerformedStep,
+    RepairDocument,
+)
 from conclave.tools.cli.backup.output import working
 from conclave.tools.cli.deletion import confirm
 from conclave.tools.cli.framework.chosen_cluster import connect
@@ -14,9 +22,18 @@ from conclave.tools.cli.framework.session import Session
 from conclave.tools.cli.member_changes import changing, root_option
 from conclave.tools.cli.quick.health import EXITS
 from conclave.tools.settings.click_types import whole_duration
-from conclave.tools.terminal.view.repair_view import performed_lines, plan_lines, result_lines
+from conclave.tools.terminal.view.colour import PLAIN, Paint
+from conclave.tools.terminal.view.health_view import painted_verdict, warning_lines
+from conclave.tools.terminal.view.table import printable
+from conclave.wording import format_duration
 
-INTERRUPTED = "interrupted: a step that has begun goes on, and no further one begins"
+INTERRUPTED = Hint("interrupted: a step that has begun goes on, and no further one begins")
+TITLES = {
+    "compact": "save a snapshot, compact and defragment",
+    "defrag": "defragment",
+    "disarm": "disarm the alarm",
+    "transfer": "transfer the leadership from",
+}
 
 
 @click.command("repair", cls=Command)
@@ -52,7 +69,7 @@ def repair_command(
     client = connect(session, writes=not dry_run)
     if pause or resume:
         done = client.repair_pause(for_ms=for_ms) if pause else client.repair_resume()
-        session.done({"schema": "conclave/auto-repair.v1", **done}, [_pause_line(done)])
+        session.done({"schema": "conclave/auto-repair.v1", **done}, [_pause_line(session, done)])
         return
     with changing(session, "repair", user):
         result = _repair(session, connect(session), dry_run=dry_run, yes=yes)
@@ -85,7 +102,50 @@ def _repair(session: Session, client: ClusterClient, *, dry_run: bool, yes: bool
     return {**found, "performed": performed}
 
 
-def _pause_line(done: AutoRepairDocument) -> str:
+def _pause_line(session: Session, done: AutoRepairDocument) -> str:
     if not done["paused"]:
         return "automatic repairs are resumed"
-    return f"automatic repairs are paused until {done['until'] or 'conclave repair --resume'}"
+    until = done["until"] or session.addressed(command("repair", resume=True))
+    return f"automatic repairs are paused until {until}"
+
+
+def _title(step: NextStep) -> str:
+    words = TITLES.get(step["action"], step["action"]), step["node"]
+    return printable(" ".join(filter(None, words)))
+
+
+def _details(step: NextStep, **fields: str) -> list[str]:
+    fields |= {"gives up": step["loses"]}
+    return [f"  {label}: {printable(text)}" for label, text in fields.items() if text]
+
+
+def plan_lines(steps: Sequence[NextStep], paint: Paint = PLAIN) -> list[str]:
+    """The steps that conclave would perform."""
+    lines = []
+    for step in steps:
+        lines.append(f"{paint('plan:', 'bold')} {_title(step)}")
+        lines += _details(step, because=step["finding"], command=step["hint"])
+    return lines
+
+
+def performed_lines(steps: Sequence[PerformedStep], paint: Paint = PLAIN) -> list[str]:
+    lines = []
+    for step in steps:
+        word = paint("failed:", "red") if step["error"] else paint("done:", "green")
+        lines.append(f"{word} {_title(step)} ({format_duration(step['ms'])})")
+        lines += [f"  {printable(line)}" for line in step["error"].splitlines()]
+        if step["snapshot"]:
+            lines.append(f"  snapshot: {printable(step['snapshot'])}")
+    return lines
+
+
+def result_lines(result: RepairDocument, paint: Paint = PLAIN) -> list[str]:
+    """The steps that remain, and the health."""
+    steps, health = result["steps"], result["health"]
+    lines = plan_lines([each for each in steps if not each["obstacle"]], paint)
+    for step in (each for each in steps if each["obstacle"]):
+        lines.append(f"{paint('needs a person:', 'yellow')} {printable(step['finding'])}")
+        lines += _details(step, because=step["obstacle"], **{"try": step["hint"]})
+    lines += [] if steps or result["performed"] else ["nothing to repair"]
+    lines.append(f"{paint(printable(result['cluster']), 'bold')}  {painted_verdict(health, paint)}")
+    return [*lines, *warning_lines(health)]

@@ -9,6 +9,7 @@ from conclave.cluster.directories import wiped
 from conclave.cluster.directories.known_clusters import describe
 from conclave.cluster.directories.missing import missing_directory, older_copy, was_deleted
 from conclave.cluster.directories.removal import remove_location_file
+from conclave.cluster.model.hints import Hint, command, either
 from conclave.tools.cli.deletion import (
     FORGOTTEN,
     allow_data_loss_option,
@@ -71,7 +72,7 @@ def rm_command(
             raise Failure(
                 f"cluster {name!r} is running (supervisor {known.pid})",
                 code=Exit.CONFLICT,
-                hint=f"conclave down -c {name}, or conclave rm -c {name} --force",
+                hint=either(command("down", c=name), command("rm", name, force=True)),
             )
         check_wipes([name], allow_data_loss)
         confirm_deletion(session, f"{name} in {known.directory}", yes)
@@ -84,6 +85,11 @@ def rm_command(
     outcome = FORGOTTEN if is_forgotten else "removed"
     session.done(document, [f"{name} {outcome}" if found else f"cluster {name} not found"])
     if victim and not found:
-        session.note(
-            f"  for a node: conclave remove {name}; for a service: conclave service rm {name}"
+        others = Hint(
+            "for a node: ",
+            command("remove", name),
+            "; for a service: ",
+            command("service.rm", name),
         )
+        # The argument was not a cluster, so only `-c` can name one.
+        session.note(f"  {others.on(session.cluster) if session.cluster else others}")

@@ -11,7 +11,7 @@ import json
 import os
 import shutil
 from collections.abc import Callable, Mapping, Sequence
-from shlex import join, quote
+from shlex import join
 from typing import TYPE_CHECKING, Any
 
 import click
@@ -19,7 +19,9 @@ import msgspec
 from click.core import ParameterSource
 
 from conclave.cluster.client.client import ClusterClient
+from conclave.cluster.model import hints
 from conclave.cluster.model.errors import NotRunning
+from conclave.cluster.model.hints import Hint, then
 from conclave.cluster.model.service_settings.settings import PORT
 from conclave.cluster.settings.variables import (
     CREDENTIALS,
@@ -162,7 +164,7 @@ def run_command(
     plan = None if drill is None else find_drill(session, drill, kube=kube)
     if images and plan is not None:
         raise click.UsageError("--image cannot be used with --drill; add 'images' to the drill")
-    more = ["--kube"] * kube
+    more = ["--kube"] if kube else []
     if drill is not None and judged:
         keys = {"deployment": deployment, **msgspec.to_builtins(file_options)} if deployment else {}
         more += ["--with", service_text(command, probes, limits, trace=trace, keys=keys)]
@@ -172,7 +174,7 @@ def run_command(
         words = stand_in_command(deployment or "", command, file_options)
     exit_file = ExitFile()
     more += [] if judged else ["--command-exit", exit_file.path]
-    more += ["--json"] * session.json
+    more += ["--json"] if session.json else []
     consent = consent_for(plan, options, is_own=not named_here(ctx) and options["data"] is None)
     more += consent.options()
     commands = [] if judged else [words]
@@ -294,7 +296,7 @@ def require_program(name: str) -> None:
         raise Failure(
             f"{name} is not executable" if there else f"command not found: {name!r}",
             code=Exit.NO_PROGRAM if there else Exit.NOT_FOUND,
-            hint="conclave run [OPTIONS] -- CMD...",
+            hint=Hint(hints.command("run"), " [OPTIONS] -- CMD..."),
         )
 
 
@@ -378,7 +380,7 @@ def drill_command(name: str, drill: Drill, *options: str) -> list[str]:
         raise Failure(
             f"drill {name!r} starts its own cluster, so `conclave run` cannot use it",
             code=Exit.USAGE,
-            hint=f"conclave drill new FILE --from {quote(name)}, then remove `cluster` from FILE",
+            hint=then(hints.command("drill.new", "FILE", from_=name), "remove `cluster` from FILE"),
         )
     reports = ["--report-dir", str(standalone_reports())]
     return python_command("conclave.tools.cli", "drill", "run", name, *reports, *options)

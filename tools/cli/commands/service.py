@@ -198,7 +198,7 @@ def _warn_of_unused_taps(session: Session, client: ClusterClient, names: list[st
         if not has_records(Path(path)):
             session.note(
                 f"note: the trace of {name} is empty so far. A container is traced only if it was "
-                f"started with the variables of: {container_hint(name)}"
+                f"started with the variables of: {container_hint(name).on(client.name)}"
             )
 
 
@@ -254,7 +254,7 @@ def _containers(
         return asyncio.run(compose_containers(Path(compose), names, os.environ))
     if len(names) != 1:
         raise click.UsageError(
-            "specify exactly one service name, such as: conclave service add shop …"
+            "specify exactly one service name, as in `conclave service add shop …`"
         )
     return {names[0]: container or ""}
 
@@ -264,7 +264,7 @@ def _containers(
 def ls(session: Session) -> None:
     """List the services with their state and their outages."""
     status = connect(session).status()
-    groups, services = status.get("groups", []), status["services"]
+    groups, services = status["groups"], status["services"]
     document = {"schema": "conclave/services.v1", "services": services, "groups": groups}
     session.result(document, service_lines([*groups, *services], session.out) or ["no services"])
 

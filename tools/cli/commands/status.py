@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from conclave.cluster.model.hints import command, then
 from conclave.tools.cli.external.options import external_options
 from conclave.tools.cli.framework.chosen_cluster import connect
 from conclave.tools.cli.framework.command import Command
@@ -72,7 +73,10 @@ def status_command(ctx: click.Context, /, **options: Any) -> None:
             raise Failure(
                 "--watch requires a supervisor, and --endpoints takes a single look",
                 code=Exit.USAGE,
-                hint="conclave connect NAME --endpoints URL, then conclave status -c NAME --watch",
+                hint=then(
+                    command("connect", "NAME", endpoints="URL"),
+                    command("status", c="NAME", watch=True),
+                ),
             )
         watch_status(session, connect(session), watch / 1_000, wide=options["output"] == "wide")
     ctx.exit(status(session, options))
@@ -92,7 +96,7 @@ def show_once(session: Session, document: StatusDocument, wide: bool, in_place: 
     if session.json:
         session.line(encode(document))
         return
-    lines = [*map(session.safe_line, lines_of(session, document, wide=wide)), ""]
+    lines = [*lines_of(session, document, wide=wide), ""]
     if in_place:
         session.redraw(lines)
     else:

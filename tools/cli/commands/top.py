@@ -8,6 +8,7 @@ import sys
 import click
 
 from conclave.cluster.directories.known_clusters import describe, stored_capabilities
+from conclave.cluster.model.hints import Hint, command, either
 from conclave.tools.cli.framework.chosen_cluster import connect
 from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.exit import Exit, Failure
@@ -29,22 +30,22 @@ def top_command(session: Session, refresh: float, read_only: bool) -> None:
     """
     if session.json:
         raise Failure(
-            "conclave top is interactive and has no JSON output",
+            "`conclave top` is interactive and has no JSON output",
             code=Exit.USAGE,
-            hint="conclave status --watch --json",
+            hint=command("status", watch=True, json=True),
         )
     if not (sys.stdin.isatty() and sys.stdout.isatty()):
         raise Failure(
-            "conclave top requires a terminal",
+            "`conclave top` requires a terminal",
             code=Exit.USAGE,
-            hint="conclave status --watch; add --json for machine-readable output",
+            hint=Hint(command("status", watch=True), "; add --json for machine-readable output"),
         )
     if os.environ.get("TERM", "") in TEXT_ALONE:
         raise Failure(
-            "conclave top requires a terminal with cursor movement",
+            "`conclave top` requires a terminal with cursor movement",
             cause=f"TERM is {os.environ.get('TERM', '')!r}",
             code=Exit.USAGE,
-            hint="conclave status, or set TERM",
+            hint=either(command("status"), "set TERM"),
         )
     client = connect(session)
     read_only = read_only or not stored_capabilities(describe(client.name)).injects_faults

@@ -11,6 +11,7 @@ import click
 
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.model.errors import Conflict
+from conclave.cluster.model.hints import command
 from conclave.tools.cli.framework.chosen_cluster import connect
 from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.completion import complete_trace
@@ -66,7 +67,7 @@ def trace_command(
             f"cluster {client.name!r} has no traced services", code=Exit.CONFLICT, hint=HOW_TO_TRACE
         )
     if not paths:
-        session.note(f"note: waiting for a traced service: {HOW_TO_TRACE}")
+        session.note(f"note: waiting for a traced service: {HOW_TO_TRACE.on(client.name)}")
     if follow and lines is None and since is None:
         lines = LINES_BEFORE_FOLLOWING
     with TraceOutput(session, client, directory, paths) as output:
@@ -93,7 +94,7 @@ def close_traces(session: Session, client: ClusterClient, names: Sequence[str]) 
             raise Failure(
                 f"{name} is a service, so its endpoints stay open while it exists",
                 code=Exit.CONFLICT,
-                hint="conclave service rm NAME",
+                hint=command("service.rm", "NAME"),
             ) from error
     closed = list(found["paths"])
     lines = [f"closed the endpoints of {name}; its trace is kept" for name in closed]

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 from pathlib import Path
-from shlex import quote
 from typing import Any, cast
 
 import click
@@ -17,10 +16,9 @@ from conclave.cluster.host import exit_message, systemd
 from conclave.cluster.model.backup import BackupState
 from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.model.errors import BadRequest
-from conclave.cluster.model.hints import NOSPACE, for_cluster, joined
+from conclave.cluster.model.hints import NOSPACE, Hint, again, command, either
 from conclave.cluster.settings.config import OF_BACKUPS, ClusterConfig, load, paths_of
 from conclave.progress import also_listening
-from conclave.tools.cli.backup.source import state_words
 from conclave.tools.cli.framework.chosen_cluster import created_name
 from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.exit import Exit, Failure
@@ -38,7 +36,6 @@ from conclave.tools.settings.cluster_options.config import (
 )
 from conclave.tools.terminal.view.backup_view import state_text
 from conclave.tools.terminal.view.health_view import alarm_hint
-from conclave.wording import command_for
 
 ROLLING = click.Option(
     ["--rolling"],
@@ -134,7 +131,7 @@ def check_not_latest(name: str, seed_path: str | None) -> None:
     raise Failure(
         "--from-snapshot requires a file or a directory, not latest",
         code=Exit.USAGE,
-        hint=f"rerun this command with --from-snapshot {quote(directory)}",
+        hint=again(from_snapshot=directory),
     )
 
 
@@ -148,21 +145,23 @@ def reconnect(ctx: click.Context, name: str, notify_socket: str, *, attached: bo
     }
     if typed & {*OF_BACKUPS} and typed <= {*OF_BACKUPS, "attach", "timeout", "rolling"}:
         raise Failure(
-            f"{name!r} is the name of an external etcd, whose backups are set by conclave connect",
+            f"{name!r} is the name of an external etcd, "
+            "whose backups are set by `conclave connect`",
             code=Exit.CONFLICT,
-            hint=f"conclave connect {name} {backup_arguments(ctx.params)}",
+            hint=Hint(command("connect", name), " ", backup_arguments(ctx.params)),
         )
     if typed - {"attach", "timeout", "rolling"} == {"metrics_listen"}:
         raise Failure(
-            f"{name!r} is the name of an external etcd, whose settings are set by conclave connect",
+            f"{name!r} is the name of an external etcd, "
+            "whose settings are set by `conclave connect`",
             code=Exit.CONFLICT,
-            hint=f"conclave connect {name} --metrics-listen {quote(ctx.params['metrics_listen'])}",
+            hint=command("connect", name, metrics_listen=ctx.params["metrics_listen"]),
         )
     if typed - {"attach", "timeout", "auto_repair"}:
         raise Failure(
             f"{name!r} is the name of an external etcd, and these options are for a local cluster",
             code=Exit.CONFLICT,
-            hint=f"use another name, or conclave connect {name}",
+            hint=either("use another name", command("connect", name)),
         )
     session, connection = ctx.ensure_object(Session), Connection(name, accepts_other=False)
     connection.reopen(
@@ -187,7 +186,7 @@ def alarm_warnings(status: StatusDocument) -> list[str]:
     """Warnings about alarms, under which clients fail although the cluster is ready."""
     if any("nospace" in node["faults"] for node in status["nodes"] if node["state"] == "running"):
         return [f"{NOSPACE}; try: {alarm_hint(status['health'])}"]
-    hint = for_cluster(status["cluster"], "conclave status")
+    hint = command("status").on(status["cluster"])
     return [
         f"{reason['text']}; try: {hint}"
         for reason in status["health"]["reasons"]
@@ -205,9 +204,14 @@ def loaded_backup(
         return None, []
     backup, warnings = cast("BackupState", event["backup"]), str(event["warning"]).splitlines()
     if "backups" not in status and not config.ephemeral and backup["time"]:
-        schedule = f"up --rolling --backup-every 1h --backup-to {quote(config.seed_path)}"
-        schedule += " --backup-encrypt-to KEY" * bool(config.seed_identity)
-        warnings.append(f"this cluster takes no backups; try: {command_for(config.name, schedule)}")
+        schedule = command(
+            "up",
+            rolling=True,
+            backup_every="1h",
+            backup_to=config.seed_path,
+            backup_encrypt_to="KEY" if config.seed_identity else None,
+        )
+        warnings.append(f"this cluster takes no backups; try: {schedule.on(config.name)}")
     return backup, warnings
 
 
@@ -216,11 +220,18 @@ def ignored_state(config: ClusterConfig, status: StatusDocument) -> list[str]:
     stored = load(Path(status["directory"], "cluster.json")) if any(config.seed_state) else None
     if stored is None or stored[0].seed_state == config.seed_state:
         return []
-    words = ["conclave", "snapshot", "restore", config.seed_path]
-    words += state_words(*config.seed_state, config.seed_identity or None)
+    at, revision, history = (each or None for each in config.seed_state)
+    restore = command(
+        "snapshot.restore",
+        config.seed_path,
+        at=at,
+        rev=revision,
+        history=history,
+        identity=config.seed_identity or None,
+    )
     return [
         "the cluster already has data, so --at, --rev and --history were ignored; to replace the "
-        f"data: {joined([*words, '-c', config.name])}"
+        f"data: {restore.on(config.name)}"
     ]
 
 
@@ -244,7 +255,7 @@ def ignored_snapshot(config: ClusterConfig) -> list[str]:
         pass
     return [
         f"{path} has changed since the cluster was created from it, and was not loaded; to "
-        f"replace the data: conclave snapshot restore {quote(path)} -c {config.name}"
+        f"replace the data: {command('snapshot.restore', path).on(config.name)}"
     ]
 
 

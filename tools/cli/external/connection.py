@@ -25,6 +25,7 @@ from conclave.cluster.engine.external.history import Record
 from conclave.cluster.engine.external.history_file import HistoryFile
 from conclave.cluster.engine.external.look import Look, look
 from conclave.cluster.host import exit_message
+from conclave.cluster.methods.cluster import Down
 from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.model.errors import (
     BadRequest,
@@ -36,6 +37,7 @@ from conclave.cluster.model.errors import (
     WaitTimeout,
 )
 from conclave.cluster.model.external import replaced_hint
+from conclave.cluster.model.hints import command, separated
 from conclave.cluster.settings.config import (
     ClusterConfig,
     load,
@@ -109,7 +111,7 @@ class Connection:
         if was_allowed and not cluster.allows_maintenance and options["allow_maintenance"] is None:
             self.warnings.append(
                 "maintenance is no longer allowed, because --endpoints and --target replace all "
-                f"settings; to allow it: conclave connect {self._name} --allow-maintenance"
+                f"settings; to allow it: {command('connect', self._name, allow_maintenance=True)}"
             )
         settings = dataclasses.replace(settings, auto_repair=self._repairs(options, cluster))
         config = cluster.within(settings)
@@ -163,12 +165,12 @@ class Connection:
         """End the running supervisor, and return whether it has started its successor."""
         wanted = {"settings": config.document(), "secrets": to_builtins(secrets, str_keys=True)}
         with self.client.supervisor_process() as old:
-            relaunches = bool(self.client.call("down", reconnect=wanted).get("relaunches"))
+            relaunches = bool(self.client.send(Down(reconnect=wanted)).get("relaunches"))
             if not old.wait(time.monotonic() + HAND_OVER_S):
                 text = f"timed out waiting for supervisor {old.pid} to exit"
-                raise WaitTimeout(text, hint=f"conclave status -c {self._name}")
+                raise WaitTimeout(text, hint=command("status").on(self._name))
         if relaunches and (reason := exit_message.read(self.client.runtime)):
-            raise StartFailed(reason, hint=f"conclave connect {self._name}")
+            raise StartFailed(reason, hint=command("connect", self._name))
         return relaunches
 
     def _check_backup_rights(self) -> None:
@@ -178,7 +180,7 @@ class Connection:
         if lacks_root(Access(self.client.status(), self.client.token()["token"])):
             self.warnings.append(
                 "the backups will fail, because the user lacks the role root; "
-                f"try: conclave connect {self._name} --user root"
+                f"try: {command('connect', self._name, user='root')}"
             )
 
     def _wanted(self, options: Options) -> tuple[ExternalCluster, Secrets]:
@@ -301,7 +303,7 @@ def connected_lines(session: Session, status: StatusDocument) -> list[str]:
     name, count = status["cluster"], len(status["nodes"])
     members = counted(count, "member")
     rights = "maintenance allowed" if status["connection"]["maintenance"] else "observation only"
-    steps = " · ".join(f"conclave {each} -c {name}" for each in ("status", "health", "down"))
+    steps = separated(" · ", command("status"), command("health"), command("down")).on(name)
     return [
         f"{session.out('Connected', 'green', 'bold')}, {members}, {rights}",
         printable(f"  endpoints {','.join(status['endpoints']) or '-'}"),

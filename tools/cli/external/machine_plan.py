@@ -11,13 +11,16 @@ import click
 
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.directories.known_clusters import describe
-from conclave.cluster.model.errors import NotRunning
+from conclave.cluster.model import hints
+from conclave.cluster.model.document import StatusDocument, service_rows
+from conclave.cluster.model.errors import NoSuchNode, NotRunning
 from conclave.cluster.model.external import check_may_maintain
 from conclave.cluster.model.machine_plan import MachinePlan, PlannedStep
 from conclave.cluster.settings.config import load
 from conclave.tools.cli.deletion import confirm
 from conclave.tools.cli.framework.chosen_cluster import connect
 from conclave.tools.cli.framework.session import Session
+from conclave.tools.cli.recorded import is_name
 from conclave.tools.terminal.progress_bar import WorkBar
 from conclave.tools.terminal.view.table import printable
 from conclave.wording import listed
@@ -59,7 +62,7 @@ def reconnect(session: Session, client: ClusterClient, *, dry_run: bool, yes: bo
     what = listed([f"'{each}'" for each in unfinished]) if unfinished else ""
     if unfinished and dry_run:
         text = f"the supervisor of {name!r} does not run, and its next start completes {what}"
-        raise NotRunning(text, hint=f"conclave connect {name}")
+        raise NotRunning(text, hint=hints.command("connect", name))
     if unfinished:
         confirm(session, f"complete the unfinished {what} in {name}", yes, no=UNCHANGED)
     Connection(name, accepts_other=False).reopen()
@@ -88,15 +91,12 @@ def machine_lines(client: ClusterClient, command: str) -> tuple[list[PlannedStep
 
 
 def plan_of(client: ClusterClient, command: str, nodes: Sequence[str] = ()) -> MachinePlan:
-    return cast("MachinePlan", client.call("plan", command=command, nodes=nodes))
+    return client.plan(cast("Any", command), nodes)  # the supervisor checks the name
 
 
 def step_lines(steps: Sequence[PlannedStep]) -> list[str]:
     """One line for each command, behind the machine that runs it."""
-    places = [
-        f"{each['node']} ({each['via']}{', sudo' * each['sudo']})" if each["node"] else "etcd"
-        for each in steps
-    ]
+    places = list(map(_place_of, steps))
     width = max(map(len, places), default=0)
     return [
         printable(f"  {place:{width}}  {line}")
@@ -104,6 +104,24 @@ def step_lines(steps: Sequence[PlannedStep]) -> list[str]:
         for command in step["commands"]
         for line in command.splitlines()
     ]
+
+
+def _place_of(step: PlannedStep) -> str:
+    if not step["node"]:
+        return "etcd"
+    way = f"{step['via']}, sudo" if step["sudo"] else step["via"]
+    return f"{step['node']} ({way})"
+
+
+def _check_names(status: StatusDocument, selectors: Sequence[str]) -> None:
+    """Raise `NoSuchNode` for a name that is neither a node nor a service."""
+    names = [each["name"] for each in status["nodes"]]
+    for selector in map(str.lower, selectors):
+        if is_name(selector) and selector not in names and selector not in service_rows(status):
+            data = {"selector": selector, "nodes": names}
+            raise NoSuchNode(
+                f"no node matches {selector!r}", hint=hints.command("status"), data=data
+            )
 
 
 def agreed_nodes(
@@ -126,7 +144,7 @@ def agreed_nodes(
         with WorkBar("checking the machines", shown=session.draws):
             plan = plan_of(client, command, selectors)
     elif dry_run:
-        client.status()  # a local cluster resolves the selectors only when it acts
+        _check_names(client.status(), selectors)  # a local cluster resolves others when it acts
         plan = {"command": command, "nodes": [*selectors], "steps": []}
     else:
         return selectors

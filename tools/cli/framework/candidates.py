@@ -8,7 +8,6 @@ variables and settings files are not repeated, because they apply to the next co
 
 from __future__ import annotations
 
-import os
 from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
@@ -16,10 +15,9 @@ import click
 
 from conclave.cluster.model.backup import Candidate
 from conclave.cluster.model.hints import joined
-from conclave.tools.cli.framework.chosen_cluster import DEFAULT
 from conclave.tools.cli.framework.errors import PROGRAM
 from conclave.tools.cli.framework.exit import Failure
-from conclave.tools.cli.framework.session import Session, has_rival
+from conclave.tools.cli.framework.session import Session
 
 LEFT_OUT: Final = frozenset({"--at", "--rev", "--history", "--password"})
 
@@ -54,7 +52,8 @@ def command_of(candidate: Candidate, ctx: click.Context, session: Session) -> st
                 arguments += [each for each in _several(value) if isinstance(each, str)]
             elif left_out.isdisjoint(parameter.opts):
                 options += _option_words(parameter, value)
-    options += [] if has_cluster else _cluster_option(session)
+    if session.chosen and not has_cluster:  # the next command may choose another
+        options += ["-c", session.chosen]
     options += _with_value("--from", candidate["source"]) if candidate["source"] else []
     options += _with_value("--history", candidate["history"]) if candidate["history"] else []
     options += ["--rev", str(candidate["revision"])]
@@ -87,10 +86,3 @@ def _with_value(flag: str, value: str) -> list[str]:
 
 def _several(value: Any) -> Sequence[Any]:
     return value if isinstance(value, list | tuple) else [value]
-
-
-def _cluster_option(session: Session) -> list[str]:
-    """`-c` for a cluster that was not typed, because the next command may choose another."""
-    name = session.chosen
-    is_chosen = session.is_implied or name == os.environ.get("CONCLAVE_CLUSTER")
-    return ["-c", name] if name and is_chosen and (name != DEFAULT or has_rival(name)) else []

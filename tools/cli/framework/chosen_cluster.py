@@ -25,6 +25,7 @@ from conclave.cluster.directories.known_clusters import (
     recorded_directory,
     stored_capabilities,
 )
+from conclave.cluster.model.hints import command
 from conclave.cluster.model.names import NAME
 from conclave.cluster.model.node_choice import is_electing
 from conclave.tools.cli.framework.exit import Exit, Failure
@@ -131,7 +132,7 @@ def checked_name(name: str) -> str:
             code=Exit.USAGE,
             cause="names must be at most 32 characters (a-z 0-9 - _) and start with a letter or "
             "digit",
-            hint="conclave ls",
+            hint=command("ls"),
         )
     return name
 

@@ -18,6 +18,7 @@ import click
 from click.shell_completion import shell_complete
 
 from conclave.cluster.model.errors import NotExact
+from conclave.cluster.model.hints import Hint
 from conclave.tools.cli.framework.chosen_cluster import DEFAULT, checked_name
 from conclave.tools.cli.framework.completion import complete_cluster
 from conclave.tools.cli.framework.errors import (
@@ -403,14 +404,17 @@ class Root(Settable, Group):
                 self.invoke(ctx)
                 code = int(Exit.DONE)
         except click.UsageError as error:
-            code = exit_code_after(self.with_suggestion(error, arguments), session)
+            cluster = session.cluster or os.environ.get("CONCLAVE_CLUSTER")
+            code = exit_code_after(self.with_suggestion(error, arguments, cluster), session)
         except BaseException as error:
             code = exit_code_after(error, session)
         session.print_guess()
         session.print_mistake()
         return code
 
-    def with_suggestion(self, error: click.UsageError, arguments: Sequence[str]) -> Failure:
+    def with_suggestion(
+        self, error: click.UsageError, arguments: Sequence[str], cluster: str | None
+    ) -> Failure:
         """Convert a usage error. Its hint is the command line that was meant, if that is known."""
         from conclave.tools.cli.framework.suggestion import suggest
 
@@ -420,8 +424,8 @@ class Root(Settable, Group):
             short = error.option_name  # click names only `-T` of `-TERM`
             typed = next((word for word in arguments if word.startswith(short)), short)
             failure.message = failure.message.replace(short, typed.partition("=")[0])
-        if found := suggest(self, arguments):
-            failure.hint = found.line
+        if found := suggest(self, arguments, cluster):
+            failure.advice = Hint(found.line)
             if isinstance(error, UnknownCommand) and found.command:
                 failure.message += f"; did you mean {found.command}?"
                 failure.cause = ""

@@ -5,14 +5,18 @@ from __future__ import annotations
 import os
 import sys
 import traceback
+from collections.abc import Mapping
+from contextlib import suppress
 from pathlib import Path
 
 import click
 from click.core import ParameterSource
 
+from conclave.cluster.directories.known_clusters import known_clusters, recorded_directory
 from conclave.cluster.host.refusal import KNOWN, limit_behind, refusal
 from conclave.cluster.host.stack_trace import log_excerpt
 from conclave.cluster.model.errors import ClusterError, NotRunning, Unreachable
+from conclave.cluster.model.hints import Hint, command, separated
 from conclave.tools.cli.framework.chosen_cluster import DEFAULT
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import DEBUG, Session, discard, write, write_bytes
@@ -97,24 +101,45 @@ def concerns_output(error: OSError) -> bool:
 
 def failure_from(error: ClusterError, session: Session) -> Failure:
     """An error of the supervisor as a failure of the command."""
-    name = session.cluster or session.chosen or DEFAULT
-    option = f" -c {name}" if session.cluster else ""
     if isinstance(error, NotRunning) and not isinstance(error, Unreachable):
-        return Failure(
-            f"cluster {name!r} is not running",
-            code=Exit.NOT_RUNNING,
-            cause=error.message,
-            hint=f"conclave up{option}, conclave ls",
-            data=error.data,
-            socket_code=error.code,
-        )
+        name = session.chosen or session.cluster or DEFAULT
+        return absence_failure(name, error.message, error.data)
     return Failure(
         error.message,
         code=Exit(error.exit_code),
         cause=cause_of(error),
-        hint=error.hint,
+        hint=error.advice,
         data=error.data,
         socket_code=error.code,
+    )
+
+
+def absence_failure(name: str, cause: str, data: Mapping[str, object] | None = None) -> Failure:
+    """The failure of a command whose cluster does not run, or does not exist.
+
+    An unknown name may be that of a production etcd, which another machine or account knows. `up`
+    would start an empty cluster of that name, which then looks healthy. So it comes last.
+    """
+    message, hint = f"cluster {name!r} is not running", command("ls")
+    with suppress(OSError):  # the cause may be that no file can be opened
+        names = [each.name for each in known_clusters()]
+        is_known = name in names or recorded_directory(name) is not None
+        is_first_use = name == DEFAULT and not names
+        if is_known or is_first_use:
+            hint = Hint(command("up"), ", ", command("ls"))
+        else:
+            external = Hint("for an external etcd: ", command("connect", endpoints="URL"))
+            local = Hint("for a new, empty cluster: ", command("up"))
+            hint = separated("; ", command("ls"), external, local)
+            if name != DEFAULT:
+                message = f"no cluster named {name!r} is known"
+    return Failure(
+        message,
+        code=Exit.NOT_RUNNING,
+        cause=cause,
+        hint=hint.on(name),
+        data=data,
+        socket_code=NotRunning.code,
     )
 
 
@@ -130,7 +155,7 @@ def with_limit(failure: Failure) -> Failure:
     """Add the cause and the remedy if a limit of the shell (`ulimit`) is behind a failure."""
     limit = limit_behind(failure.message)
     if limit is not None and "(ulimit " not in failure.message + failure.cause:
-        failure.cause, failure.hint = limit.text, limit.remedy
+        failure.cause, failure.advice = limit.text, Hint(limit.remedy)
     return failure
 
 

@@ -6,20 +6,21 @@ from collections.abc import Sequence
 
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.model.errors import USER_NAME_EMPTY, ClusterError
-from conclave.cluster.model.hints import FREE_SPACE_HINT, NOSPACE
+from conclave.cluster.model.hints import FREE_SPACE_HINT, NOSPACE, Hint, command
 from conclave.tools.cli.framework.exit import Exit, Failure
 
 DEADLINE_EXCEEDED = 4
 UNAVAILABLE = 14
 """gRPC status codes. They are defined here, because importing the codec would be slow."""
 HEALTH_MS = 2_000
+SHOW_STATUS = command("status")
 FREE_SPACE_THERE = "run etcdctl compact REVISION, defrag and alarm disarm with those endpoints"
 
 
 def call_failure(
     status: int,
     text: str,
-    hint: str = "conclave status",
+    hint: Hint = SHOW_STATUS,
     login: str = "--user",
     *,
     external: bool = False,
@@ -40,8 +41,8 @@ def call_failure(
     if text.endswith(USER_NAME_EMPTY):
         return Failure(text, hint=f"{login} NAME[:PASSWORD]", data=data)
     if text.endswith("database space exceeded"):
-        hint = FREE_SPACE_THERE if external else str(FREE_SPACE_HINT)
-        return Failure(text, cause=NOSPACE, hint=hint, data=data)
+        remedy = FREE_SPACE_THERE if external else FREE_SPACE_HINT
+        return Failure(text, cause=NOSPACE, hint=remedy, data=data)
     return Failure(text, data=data)
 
 
@@ -56,7 +57,7 @@ def observed_cause(cluster: str) -> str:
     return "; ".join(each["text"] for each in obstacles(health))
 
 
-def unreachable(cause: str, endpoints: Sequence[str], hint: str = "conclave status") -> Failure:
+def unreachable(cause: str, endpoints: Sequence[str], hint: Hint = SHOW_STATUS) -> Failure:
     """The failure if no endpoint accepts the connection, or if it is lost."""
     return Failure(
         "no endpoint is reachable",

@@ -22,6 +22,7 @@ class Exit(IntEnum):
     TIMED_OUT = 4
     PARTLY_DONE = 5
     DEGRADED = 6
+    """The cluster is unavailable. Scripts read the name as the `code` of an error."""
     CONFLICT = 7
     BUDGET = 10
     VIOLATED = 11
@@ -38,14 +39,13 @@ class Exit(IntEnum):
 MEANINGS: Mapping[Exit, str] = {
     Exit.DONE: "success",
     Exit.FAILED: "the command failed",
-    Exit.USAGE: "invalid usage, or an invalid file",
-    Exit.NOT_RUNNING: "the cluster or node was not found, or is not running",
+    Exit.USAGE: "invalid usage, an invalid file, or an unknown node or service",
+    Exit.NOT_RUNNING: "the cluster is unknown or not running, or no endpoint is reachable",
     Exit.TIMED_OUT: "the command timed out",
     Exit.PARTLY_DONE: "some nodes or requests failed; `conclave health`: degraded; "
     "`conclave diagnose` found a cause; `conclave snapshot save` had no quorum; "
     "`conclave snapshot verify` found a problem; `conclave kv restore` left something to do",
-    Exit.DEGRADED: "the cluster is not ready (for example, quorum is lost), "
-    "or `conclave health` reports it as unavailable",
+    Exit.DEGRADED: "the cluster is unavailable, for example because quorum is lost",
     Exit.CONFLICT: "the command conflicts with the cluster's current state",
     Exit.BUDGET: "a drill exceeded its budget",
     Exit.VIOLATED: "a drill or check found lost, duplicated or stale data; "

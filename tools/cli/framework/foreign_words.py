@@ -25,14 +25,14 @@ COMMANDS: Final[Mapping[str, str]] = {
     "start {all}": "start, service start",
     "start down": "reset-failed",
     "stop {NODE}": "stop, service stop",
-    "restart {all}": "restart, reboot, reload, try-restart, reload-or-restart, service restart",
+    "restart {NODE}": "restart, reboot, reload, try-restart, reload-or-restart, service restart",
     "restart {all} --rolling": "rollout restart",
     "kill {NODE}": "kill, crash, service kill",
     "pause {NODE}": "pause, freeze, suspend, service pause",
     "resume {all}": "resume, unpause, unfreeze, thaw, continue, service resume, service unpause",
     "transfer {}": "move-leader, failover",
     "defrag {all}": "defrag, defragment",
-    "compact {}": "compaction",
+    "compact {--help}": "compaction",
     "alarm list": "alarms, alarm ls",
     "alarm disarm": "disarm",
     "add": "add, member add, join",
@@ -79,6 +79,8 @@ COMMANDS: Final[Mapping[str, str]] = {
 }
 """A command → what users type for it. The user's arguments take the place of the braces, which
 hold a default. Without braces, only the options are kept."""
+WHOLE_CLUSTER: Final = frozenset({"up", "down", "down --wipe", "kube down"})
+"""Keys of COMMANDS that take no arguments, and start or stop everything."""
 ETCDCTL: Final = (
     "auth, downgrade, elect, endpoint hashkv, lease, lock, member update, role, txn, user"
 )

@@ -14,6 +14,8 @@ from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from typing import IO, Any, Concatenate, ParamSpec, TextIO
 
+from conclave.cluster.model.hints import Command, Hint
+from conclave.cluster.model.names import NAME
 from conclave.tools.cli.framework.exit import Failure
 from conclave.tools.cli.framework.settings import load_settings, settings_paths, working_directory
 from conclave.tools.terminal.view.colour import Choice, Paint
@@ -26,8 +28,6 @@ DEBUG = 2
 HOME = "\x1b[H"
 LINE_CLEAR = "\x1b[K"
 REST_CLEAR = "\x1b[J"
-HINTS = ("hint", "instead", "next")
-"""The keys of JSON documents whose values are commands."""
 
 
 class Session:
@@ -73,9 +73,9 @@ class Session:
     def result(self, document: Mapping[str, object], lines: Iterable[str]) -> None:
         """Print the result of a command: the document with `--json`, else the lines."""
         if self.json:
-            self.line(encode(self._with_safe_hints(document)))
+            self.line(encode(document))
         else:
-            self.line("\n".join(map(self.safe_line, lines)))
+            self.line("\n".join(lines))
 
     def source(self, document: Mapping[str, object], lines: Iterable[str]) -> None:
         """Print a result that a shell or file takes. Control characters stay, except on a tty."""
@@ -107,7 +107,7 @@ class Session:
         """Print warnings about data, also with `-q`. A JSON document has them as a field."""
         for text in () if self.json else warnings:
             label = self.err("warning:", "yellow", "bold")
-            write_error(f"{label} {printable(self._with_safe_hint(text))}")
+            write_error(f"{label} {printable(text)}")
 
     def name_guess(self, text: str) -> None:
         """Print a note about a guessed cluster, also with `-q`. With `--json` it waits for the end
@@ -150,55 +150,43 @@ class Session:
             message = f"ignored settings: {self.mistake.message}"
             self.note("\n".join(report_lines(label, message, self.mistake, self.err)))
 
-    def safe_hint(self, hint: str) -> str:
-        """Adapt a hint, so that it reaches the chosen cluster and keeps its data."""
-        if not (name := self.chosen):
+    def addressed(self, hint: Hint) -> Hint:
+        """The hint for the cluster of this command, so that it reaches no other, and keeps data.
+
+        Before a cluster is chosen, that is the one that the user has named, if any.
+        """
+        name = self.chosen or self.cluster
+        if not hint.commands or name is None or not NAME.fullmatch(name):
             return hint
         # Imported here: most commands succeed.
         from conclave.cluster.directories.known_clusters import ephemeral_directory
-        from conclave.cluster.model.hints import for_cluster, for_repetition
 
-        others_run = has_rival(name)
-        if self.is_implied and (others_run or name != "default"):
-            hint = for_repetition(name, hint)
-        is_ephemeral = ephemeral_directory(name) is not None
-        hint = for_cluster(name, hint, is_ephemeral=is_ephemeral, others_run=others_run)
-        if "FILE" in hint:
-            from conclave.cluster.backups.catalogue import name_backup
+        if self.is_implied and (name != "default" or has_rival(name)):
+            hint = hint.repeating_on(name)
+        hint = hint.on(name, is_ephemeral=ephemeral_directory(name) is not None)
+        if any(map(needs_file, hint.commands)):
+            from conclave.cluster.backups.catalogue import name_backup  # its import is slow
 
             return name_backup(hint, name)
         return hint
 
-    def safe_line(self, line: str) -> str:
-        """Adapt the hint at the end of a line of a result."""
-        text, label, hint = line.partition(" try: " if " try: " in line else " next: ")
-        return text + label + self._with_safe_hint(hint)
-
-    def _with_safe_hint(self, text: str) -> str:
-        """Add `-c default` to the commands in a text. Other names are there already."""
-        if self.chosen != "default" or "conclave " not in text or not has_rival(self.chosen):
-            return text
-        from conclave.cluster.model.hints import for_cluster
-
-        return for_cluster(self.chosen, text, others_run=True)
-
-    def _with_safe_hints(self, value: object, key: str = "") -> object:
-        """Apply `_with_safe_hint` to the hints in a JSON document."""
-        if isinstance(value, dict):
-            return {name: self._with_safe_hints(each, name) for name, each in value.items()}
-        if isinstance(value, list):
-            return [self._with_safe_hints(each, key) for each in value]
-        return self._with_safe_hint(value) if isinstance(value, str) and key in HINTS else value
-
     def fail(self, failure: Failure) -> None:
-        """Print a failure on stderr."""
-        failure.hint = failure.choices[0] if failure.choices else self.safe_hint(failure.hint)
+        """Print a failure on stderr. This is where its hint gets the cluster, and becomes text."""
+        if failure.choices:
+            failure.advice = Hint(failure.choices[0])
+        else:
+            failure.advice = self.addressed(failure.advice)
         failure.cause, self._guess = "\n".join(filter(None, (failure.cause, self._guess))), ""
         if self.json:
             text = encode(error_document(failure))
         else:
             text = "\n".join(error_lines(failure, self.err))
         write_error(text)
+
+
+def needs_file(suggested: Command) -> bool:
+    """Whether a command has the placeholder FILE, for which a backup may be known."""
+    return "FILE" in (*suggested.arguments, *(value for _, value in suggested.options))
 
 
 def has_rival(name: str) -> bool:

@@ -4,7 +4,8 @@
     logs --tail 5 n1  ──►  conclave logs --lines 5 n1
 
 The words of other tools come from `foreign_words`, typing mistakes from `conclave.spelling`. The
-result is only printed. This module is imported after a usage error.
+result is only printed. It keeps the cluster, and does no more than the user has asked for. This
+module is imported after a usage error.
 """
 
 from __future__ import annotations
@@ -18,18 +19,24 @@ from typing import Final, NamedTuple
 
 import click
 
+from conclave.cluster.directories.known_clusters import known_clusters
+from conclave.cluster.model import hints
+from conclave.cluster.model.hints import NAMED_BY_ARGUMENT, WITHOUT_CLUSTER
+from conclave.cluster.model.names import NAME
+from conclave.cluster.model.selector import WORDS
 from conclave.spelling import meant
 from conclave.tools.cli.framework import foreign_words
 from conclave.tools.cli.framework.errors import PROGRAM
 
 ARGUMENTS: Final = re.compile(r"\{(.*)\}")
+ATTACHED_CLUSTER: Final = re.compile(r"(?:-c|--cluster=)(.+)")
 MEMBER_ID: Final = re.compile(r"[0-9a-f]{12,16}")
 TAKE_NAMES: Final = ("promote", "remove", "transfer")
 """etcdctl takes the ID of a member for these commands."""
 WORD_CHARACTERS_MAX: Final = 200
 DESTRUCTIVE: Final = re.compile(
     r"compact|del|down|kill|recover|remove|replace|restore|rm|stop"
-    r"|--(allow-.*|delete-.*|force.*|lose-disk|wipe|yes)"
+    r"|--(accept-.*|all|allow-.*|delete-.*|force.*|lose-disk|power-loss|recopy|wipe|yes)"
 )
 """Commands and options that a typing mistake never leads to: `remote` does not mean `remove`."""
 PHRASES: Final[Mapping[str, str]] = {
@@ -52,25 +59,81 @@ class Word(NamedTuple):
     """False for an option or its value."""
 
 
-def suggest(root: click.Group, typed: Sequence[str]) -> Suggestion | None:
-    """Return the command line that the user meant; None = no better one is known."""
+def suggest(
+    root: click.Group, typed: Sequence[str], cluster: str | None = None
+) -> Suggestion | None:
+    """Return the command line that the user meant; None = no better one is known.
+
+    Args:
+        cluster: the cluster of a variable or a setting. A typed one takes precedence.
+    """
     leading, words = _split_leading(list(typed))
     wants_help = words[:1] == ["help"]
-    found = _find_template(root, words[wants_help:])
+    found = _find_template(root, words[1:] if wants_help else words)
     if found is None:
         return None
     template, rest = found
     if template.startswith("etcdctl "):
-        return Suggestion("etcdctl", _for_etcdctl(template, leading, rest))
+        return Suggestion("etcdctl", _for_etcdctl(template, [*rest, *leading], cluster))
     path, command = _command_of(root, template.split())
     name = " ".join(path)
+    only_help = Suggestion(name, _line([PROGRAM, *path, "--help"]))
     passes_on = not command.context_settings.get("allow_interspersed_args", True)
     own, rest = (leading, rest) if passes_on else ([], [*leading, *rest])
     given = _with_our_options(name, command, rest)
     if given is None or wants_help:
-        return Suggestion(name, _line([PROGRAM, *path, "--help"]))
+        return only_help
     line = [*own, *_filled(template, given)]
-    return None if sorted(line) == sorted(typed) else Suggestion(name, _line([PROGRAM, *line]))
+    if sorted(line) == sorted(typed):
+        return None
+    arguments = [word.text for word in given if word.is_argument and word.text != "--"]
+    options = [*own, *(word.text for word in given if not word.is_argument)]
+    has_cluster = _split_cluster(options)[0] is not None
+    if arguments and not ARGUMENTS.search(template):  # the line has lost them
+        if not has_cluster and len(arguments) == 1 and _is_cluster(arguments[0]):
+            cluster = arguments[0]
+        elif template in foreign_words.WHOLE_CLUSTER:  # `shutdown n1` does not mean all nodes
+            return only_help
+    if name == "restart" and "--rolling" not in line and _may_be_several(arguments):
+        line = _with_options(line, "--rolling")  # at the same time, they may lose the quorum
+    if cluster and not has_cluster and "--help" not in line and _takes_cluster(path):
+        line = ["-c", cluster, *line] if passes_on else _with_options(line, "-c", cluster)
+    return Suggestion(name, _line([PROGRAM, *line]))
+
+
+def _is_cluster(word: str) -> bool:
+    return any(each.name == word for each in known_clusters())
+
+
+def _takes_cluster(path: Sequence[str]) -> bool:
+    """Whether a command acts on the cluster of `-c`, and has no other way to name it."""
+    return bool(path) and path[0] not in WITHOUT_CLUSTER | NAMED_BY_ARGUMENT
+
+
+def _may_be_several(selectors: Sequence[str]) -> bool:
+    """Whether selectors may match more than one node."""
+    if len(selectors) != 1:
+        return bool(selectors)
+    is_name = NAME.fullmatch(selectors[0]) and selectors[0] not in WORDS
+    return not is_name and selectors[0] != "leader"
+
+
+def _with_options(line: list[str], *options: str) -> list[str]:
+    """Add options at the end of a line, or before its `--`."""
+    end = line.index("--") if "--" in line else len(line)
+    return [*line[:end], *options, *line[end:]]
+
+
+def _split_cluster(words: list[str]) -> tuple[str | None, list[str]]:
+    """Return the value of `-c` in any of its spellings, and the other words."""
+    for at, word in enumerate(words):
+        following = words[at + 1] if at + 1 < len(words) else None
+        # etcdctl has a flag `--cluster`, which takes no value.
+        if word in ("-c", "--cluster") and following and not following.startswith("-"):
+            return following, [*words[:at], *words[at + 2 :]]
+        if attached := ATTACHED_CLUSTER.fullmatch(word):
+            return attached[1], [*words[:at], *words[at + 1 :]]
+    return None, words
 
 
 def _split_leading(words: list[str]) -> tuple[list[str], list[str]]:
@@ -169,7 +232,8 @@ def _our_option(
             table.setdefault(typed, ours)
     for typed in (*((f"{option} {value}", f"{option} {{}}") if value else ()), word):
         if typed in table:
-            del left[: typed != word and not equals]
+            if typed != word and not equals:
+                del left[:1]
             return list(_replacement(table[typed], value))
     if name == "kill" and _is_signal(word[1:]):
         return [Word("--signal"), Word(word[1:])]
@@ -210,14 +274,12 @@ def _filled(template: str, given: Sequence[Word]) -> list[str]:
     return [*before, *after, *words] if "--" in words else [*before, *words, *after]
 
 
-def _for_etcdctl(template: str, leading: list[str], rest: list[str]) -> str:
+def _for_etcdctl(template: str, typed: list[str], cluster: str | None) -> str:
     """Return a line that runs etcdctl on the chosen cluster."""
-    words, cluster = [*rest, *leading], list[str]()
-    if "-c" in words[:-1]:
-        at = words.index("-c")
-        cluster, words[at : at + 2] = words[at : at + 2], []
+    named, words = _split_cluster(typed)
+    variables = hints.command("env", c=named or cluster)
     line = _filled(template, [Word(word, is_argument=True) for word in words])
-    return f'eval "$({_line([PROGRAM, "env", *cluster])})"; {_line(line)}'
+    return f'eval "$({variables})"; {_line(line)}'
 
 
 def _line(words: Sequence[str]) -> str:

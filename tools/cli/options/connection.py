@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from conclave.cluster.model.capabilities import capabilities_of
+from conclave.cluster.model.hints import Hint, command
 from conclave.cluster.model.node_choice import data_warnings, serving_first
 from conclave.tools.cli.framework.chosen_cluster import chosen_name, connect, status_after_election
 from conclave.tools.cli.framework.command import option_group
@@ -123,10 +124,11 @@ def connected_for_write(session: Session, options: Mapping[str, Any]) -> Iterato
         raise
 
 
-def status_command(options: Mapping[str, Any]) -> str:
+def status_command(options: Mapping[str, Any]) -> Hint:
     """The command that shows the state of the cluster, or of `--endpoints`."""
-    there = options["endpoints"]
-    return f"etcdctl endpoint status --endpoints {quote(there)}" if there else "conclave status"
+    if there := options["endpoints"]:
+        return Hint(f"etcdctl endpoint status --endpoints {quote(there)}")
+    return command("status")
 
 
 def load_token(session: Session, options: Mapping[str, Any]) -> str:

@@ -24,8 +24,10 @@ from conclave.cluster.model.errors import (
     StartFailed,
     WaitTimeout,
 )
+from conclave.cluster.model.hints import Hint, command
 from conclave.cluster.settings.config import OF_SEED_STATE, ClusterConfig, load
 from conclave.cluster.settings.engine_defaults import default_config
+from conclave.tools.cli.framework.command import option_name
 from conclave.tools.cli.framework.errors import failure_behind
 from conclave.tools.cli.framework.exit import Failure
 from conclave.tools.cli.framework.session import Session
@@ -106,7 +108,7 @@ def sources(ctx: click.Context, cluster: str, message: str) -> list[str]:
     with suppress(ClusterError):  # that may be the error
         found = None if ctx.params["ephemeral"] else load(path, falls_back=True)
     stored = found[0] if found else None
-    settings = [*_settings(ctx, stored, path)]
+    settings = [*_settings(ctx, cluster, stored, path)]
     named = [each for each in settings if _concerns(message, each)]
     lines = [each.source for each in named if not (each.is_typed and _is_obvious(message, each))]
     if stored and FAILED_START.search(message) and all(each.field in PLAIN for each in named):
@@ -115,7 +117,9 @@ def sources(ctx: click.Context, cluster: str, message: str) -> list[str]:
     return lines
 
 
-def _settings(ctx: click.Context, stored: ClusterConfig | None, path: Path) -> Iterator[Setting]:
+def _settings(
+    ctx: click.Context, cluster: str, stored: ClusterConfig | None, path: Path
+) -> Iterator[Setting]:
     """The settings that do not have their default value."""
     remembered = _values(stored) if stored else {}
     usual = _values(default_config(stored.name, stored.engine)) if stored else {}
@@ -134,9 +138,16 @@ def _settings(ctx: click.Context, stored: ClusterConfig | None, path: Path) -> I
             source = f"{flag} is remembered in {path}; until there is data, it accepts another file"
             yield Setting(flag, field, remembered[field], source, is_remembered=True)
         elif field not in FIXED and remembered.get(field) != usual.get(field):
-            change = (parameter.secondary_opts or [f"{flag} VALUE"])[0]
-            source = f"{flag} is remembered in {path}; to change it: conclave up {change}"
+            change = _change_of(parameter).on(cluster)
+            source = f"{flag} is remembered in {path}; to change it: {change}"
             yield Setting(flag, field, remembered[field], source, is_remembered=True)
+
+
+def _change_of(option: click.Parameter) -> Hint:
+    """The command that changes a remembered option."""
+    if option.secondary_opts:
+        return command("up", **{option.secondary_opts[0].removeprefix("--"): True})
+    return command("up", **{option_name(option): "VALUE"})
 
 
 def _values(config: ClusterConfig) -> dict[str, Any]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
+from conclave.cluster.model.hints import Hint, command
 from conclave.tools.cli.framework.exit import Exit
 from conclave.tools.cli.framework.session import Session
 from conclave.tools.cli.quick.source import source_of
@@ -22,8 +23,8 @@ def health(session: Session, options: Mapping[str, Any]) -> Exit:
     return EXITS[document["state"]]
 
 
-def diagnosis_command(cluster: str) -> str:
+def diagnosis_command(cluster: str) -> Hint:
     """The command that diagnoses a cluster; "" = the one at `--endpoints`."""
     if not cluster:
-        return "conclave diagnose, with the same --endpoints"
-    return "conclave diagnose" if cluster == "default" else f"conclave diagnose -c {cluster}"
+        return Hint(command("diagnose"), ", with the same --endpoints")
+    return command("diagnose").on(cluster)

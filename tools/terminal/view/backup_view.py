@@ -42,7 +42,8 @@ def list_lines(found: SnapshotList) -> list[str]:
         verdict = (
             counted(len(verified["problems"]), "problem") if verified["problems"] else "intact"
         )
-        verdict += ", by the checksums of the encrypted files" * bool(verified["encrypted"])
+        if verified["encrypted"]:
+            verdict += ", by the checksums of the encrypted files"
         lines += ["", f"verified at {_local(verified['time'])}: {verdict}", *_problems(verified)]
     return lines
 
@@ -64,7 +65,7 @@ def verification_lines(result: Verification) -> list[str]:
 
 def backup_text(state: BackupState) -> str:
     """`FILE and 5 changes`."""
-    changes = f" and {counted(state['changes'], 'change')}" * bool(state["changes"])
+    changes = f" and {counted(state['changes'], 'change')}" if state["changes"] else ""
     return printable(state["path"]) + changes
 
 

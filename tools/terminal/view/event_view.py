@@ -118,7 +118,7 @@ def history_lines(reigns: Sequence[Reign], paint: Paint = PLAIN) -> list[str]:
 def election_cause(reign: Reign) -> str:
     """`cause of term 3: n1: its disk is slow`; "" if it is unknown, or if the reason has already
     said that the leader went down."""
-    cause = reign.get("cause")
+    cause = reign["cause"]
     if not cause or (cause["cause"] == "down" and reign["reason"].startswith(f"{cause['node']} ")):
         return ""
     return printable(f"cause of term {reign['term']}: {cause['summary']}")

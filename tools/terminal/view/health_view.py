@@ -6,9 +6,10 @@ from collections.abc import Mapping, Sequence
 from itertools import groupby
 from typing import TYPE_CHECKING
 
+from conclave.cluster.model.hints import Hint, command
 from conclave.tools.terminal.view.colour import PLAIN, Paint
 from conclave.tools.terminal.view.table import printable
-from conclave.wording import command_for, noun_for
+from conclave.wording import noun_for
 
 if TYPE_CHECKING:
     from conclave.cluster.model.document import HealthDocument, HealthReason, HealthWarning, Quorum
@@ -27,7 +28,7 @@ def health_lines(
     lines = [f"{name}  {painted_verdict(health, paint)}", *reason_lines(health)]
     hints = dict.fromkeys(reason["hint"] for reason in _own_reasons(health) if "hint" in reason)
     lines += [*(f"  try: {printable(hint)}" for hint in hints), *notes]
-    warnings = health.get("warnings", [])
+    warnings = health["warnings"]
     for hint, group in groupby(warnings, key=lambda each: each.get("hint")):
         lines += [paint(_warning_line(each), "yellow") for each in group]
         lines += [f"  try: {printable(hint)}"] if hint else []
@@ -37,12 +38,12 @@ def health_lines(
 def alarm_hint(health: HealthDocument) -> str:
     """The next step for an alarm."""
     hints = (each.get("hint") for each in health["reasons"] if each["code"] == "alarm")
-    return next(filter(None, hints), command_for(health["cluster"], "health"))
+    return next(filter(None, hints), str(command("health").on(health["cluster"])))
 
 
 def warning_lines(health: HealthDocument) -> list[str]:
     """One indented line per warning, without its hint."""
-    return [_warning_line(each) for each in health.get("warnings", ())]
+    return [_warning_line(each) for each in health["warnings"]]
 
 
 def _warning_line(warning: HealthWarning) -> str:
@@ -54,8 +55,8 @@ def _own_reasons(health: HealthDocument) -> list[HealthReason]:
     return [each for each in health["reasons"] if each["code"] != "warning"]
 
 
-def cause_notes(health: HealthDocument, command: str) -> list[str]:
-    """The known causes, or else the `command` that finds the cause of a symptom. A member that is
+def cause_notes(health: HealthDocument, diagnose: Hint) -> list[str]:
+    """The known causes, or else the command that finds the cause of a symptom. A member that is
     down or paused is among the reasons already."""
     named = {each["member"] for each in health["reasons"] if each["code"] in ("down", "paused")}
     causes = [
@@ -65,7 +66,7 @@ def cause_notes(health: HealthDocument, command: str) -> list[str]:
     ]
     if causes or not any(each["code"] in SYMPTOMS for each in health["reasons"]):
         return causes
-    return [f"  try: {command}"]
+    return [f"  try: {diagnose}"]
 
 
 def verdict(health: HealthDocument) -> str:
@@ -87,7 +88,7 @@ def painted_verdict(health: HealthDocument, paint: Paint) -> str:
 def reason_lines(health: HealthDocument) -> list[str]:
     """One indented line per reason, and one per assumption behind the failure tolerance."""
     texts = [reason["text"] for reason in _own_reasons(health)]
-    texts += [f"not monitored: {text}" for text in health.get("not_seen", ())]
+    texts += [f"not monitored: {text}" for text in health["not_seen"]]
     return [f"  {printable(text)}" for text in texts]
 
 

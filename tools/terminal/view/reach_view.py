@@ -6,6 +6,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
+from conclave.cluster.model.hints import command, either
 from conclave.tools.terminal.view.table import printable
 
 if TYPE_CHECKING:
@@ -19,12 +20,12 @@ OPEN_TO: Mapping[OpenTo, str] = {
     "certificates": "containers and other machines with a client certificate",
     "anyone": "anyone who can reach this machine, without a password",
 }
-RESTRICT_ACCOUNTS = "conclave up --tls --client-cert-auth, or etcdctl auth enable"
+RESTRICT_ACCOUNTS = either(command("up", tls=True, client_cert_auth=True), "etcdctl auth enable")
 
 
-def open_to_accounts(obstacle: str) -> str:
+def open_to_accounts(reason: str) -> str:
     """The warning for a machine on which a client's account cannot be checked."""
-    return f"all accounts of this machine can read and write the keys, because {obstacle}"
+    return f"all accounts of this machine can read and write the keys, because {reason}"
 
 
 def reach_lines(status: StatusDocument) -> list[str]:

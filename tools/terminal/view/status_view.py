@@ -11,7 +11,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, TypeAlias
 
 from conclave.cluster.model.capabilities import capabilities_of
-from conclave.cluster.model.hints import for_cluster
+from conclave.cluster.model.hints import Hint, command, then
 from conclave.tools.terminal.view.colour import PLAIN, Paint
 from conclave.tools.terminal.view.fault_view import faults_by_node
 from conclave.tools.terminal.view.health_view import (
@@ -79,7 +79,7 @@ def status_lines(
         *(() if connection else corrupt_states(document)),
         *full_store(nodes, alarm_hint(document["health"])),
     ]
-    name = printable(document["cluster"])
+    named = (each.on(document["cluster"], is_ephemeral=is_ephemeral) for each in problems)
     lines = [
         *flowing(headline_parts(document, paint), paint.width),
         *notes,
@@ -87,8 +87,8 @@ def status_lines(
         *external_members(document, paint),
         *reach_lines(document),
         *backup_lines(document, paint),
-        *service_lines([*document.get("groups", []), *document["services"]], paint, injected),
-        *(paint(for_cluster(name, line, is_ephemeral=is_ephemeral), "red") for line in problems),
+        *service_lines([*document["groups"], *document["services"]], paint, injected),
+        *(paint(printable(str(each)), "red") for each in named),
         *(link_lines(document["links"], period, paint) if wide else ()),
     ]
     return [part for line in lines for part in wrap(line, paint.width)]
@@ -107,7 +107,7 @@ def backup_lines(document: StatusDocument, paint: Paint) -> list[str]:
     every = re.sub(r"(?<=[dhm])0+[hms]$", "", format_duration(backups["every_ms"]))
     directory = printable(backups["directory"])
     lines = [f"backup: {last}, every {every} to {directory}"]
-    if newest and (lag_ms := backups.get("lag_ms")):
+    if newest and (lag_ms := backups["lag_ms"]):
         lag = format_duration(lag_ms)
         lines.append(f"  changes: saved up to revision {backups['revision']}, {lag} behind")
     if backups["error"]:
@@ -161,16 +161,16 @@ def split_view(nodes: Sequence[NodeDocument]) -> str:
     return "; ".join(f"{', '.join(names)} follow {leader}" for leader, names in views.items())
 
 
-def lost_installation(document: StatusDocument) -> list[str]:
+def lost_installation(document: StatusDocument) -> list[Hint]:
     """A warning if conclave's installation has changed since the start."""
     change = document["supervisor"]["installation"]
-    return [printable(f"{change}; next: conclave down, then conclave up")] if change else []
+    return [Hint(f"{change}; next: ", then(command("down"), command("up")))] if change else []
 
 
-def unexpected_ends(nodes: Sequence[NodeDocument]) -> list[str]:
-    """The reasons of unexpected exits, with the next step."""
+def unexpected_ends(nodes: Sequence[NodeDocument]) -> list[Hint]:
+    """The reasons of unexpected exits, with the supervisor's next step."""
     return [
-        printable(
+        Hint(
             ": ".join(filter(None, (node["name"], ended["reason"], ended["detail"])))
             + (f"; next: {node['hint']}" if node["hint"] else "")
         )
@@ -193,45 +193,39 @@ def external_members(document: StatusDocument, paint: Paint = PLAIN) -> list[str
     return lines
 
 
-def corrupt_states(document: StatusDocument) -> list[str]:
+def corrupt_states(document: StatusDocument) -> list[Hint]:
     """Members that refuse clients because their data differs, with the next step.
 
     If no majority agrees, the node with the right data is `corrupt` too. So a node is named for a
     replacement only while a majority is not corrupt.
     """
     nodes, quorum = document["nodes"], document["quorum"]
-    names = [printable(node["name"]) for node in nodes if "corrupt" in node["faults"]]
+    names = [node["name"] for node in nodes if "corrupt" in node["faults"]]
     others = [e for e in nodes if "corrupt" not in e["faults"] and e["role"] != "learner"]
     sound = sum(each["state"] == "running" for each in others)
     sound += sum(e["up"] and not e["learner"] for e in document["external_members"])
     if not names or sound >= quorum["needed"]:
-        return [
-            f"{name}: corrupt: its data differs from the others, so it refuses clients: "
-            f"conclave replace {name}"
-            for name in names
-        ]
-    if quorum["voters"] == 1 and document.get("operation") == "replace":
-        return [
-            f"{names[0]} has the only copy of the data, so keep it. Its alarm blocks the "
-            "replacement of the other node: conclave alarm disarm --force"
-        ]
+        text = "corrupt: its data differs from the others, so it refuses clients"
+        return [Hint(f"{name}: {text}: ", command("replace", name)) for name in names]
+    disarm = command("alarm.disarm", force=True)
+    if quorum["voters"] == 1 and document["operation"] == "replace":
+        text = f"{names[0]} has the only copy of the data, so keep it"
+        return [Hint(f"{text}. Its alarm blocks the replacement of the other node: ", disarm)]
     text = "the members' data is inconsistent and no majority agrees"
     for verb, states in (("resume", {"paused"}), ("start", {"stopped", *ENDED})):
-        if away := [printable(each["name"]) for each in others if each["state"] in states]:
-            return [f"{text}; another voter can decide: conclave {verb} {' '.join(away)}"]
+        if away := [each["name"] for each in others if each["state"] in states]:
+            return [Hint(f"{text}; another voter can decide: ", command(verb, *away))]
     if quorum["voters"] == 1:
-        return [f"{names[0]}: corrupt: it refuses clients, and no other voter has the data"]
-    return [
-        f"{text}, so none serves clients: conclave replace NODE for only the one with wrong data, "
-        "then conclave alarm disarm --force"
-    ]
+        return [Hint(f"{names[0]}: corrupt: it refuses clients, and no other voter has the data")]
+    replace = Hint(command("replace", "NODE"), " for only the one with wrong data")
+    return [Hint(f"{text}, so none serves clients: ", then(replace, disarm))]
 
 
-def full_store(nodes: Sequence[NodeDocument], hint: str) -> list[str]:
-    """The message that the store is full, with the next step."""
+def full_store(nodes: Sequence[NodeDocument], hint: str) -> list[Hint]:
+    """The message that the store is full, with the supervisor's next step."""
     if not any("nospace" in node["faults"] for node in nodes):
         return []
-    return ["the database quota is exceeded, so writes that need space are rejected: " + hint]
+    return [Hint("the database quota is exceeded, so writes that need space are rejected: ", hint)]
 
 
 def number(value: int | None) -> str:
@@ -312,9 +306,8 @@ def rss_cell(node: NodeDocument, _: Paint) -> str:
 
 
 def database_cell(node: NodeDocument, _: Paint) -> str:
-    """The size of the database, and its quota. A supervisor outlives an upgrade of conclave, and
-    may report neither."""
-    size, quota = node.get("database_bytes"), node.get("quota_bytes")
+    """The size of the database, and its quota."""
+    size, quota = node["database_bytes"], node["quota_bytes"]
     if size is None:
         return NONE
     return f"{format_bytes(size)} / {NONE if quota is None else format_bytes(quota)}"
@@ -338,7 +331,7 @@ COLUMNS: Sequence[tuple[str, Cell]] = (
     ("CPU", cpu_cell),
     ("RSS", rss_cell),
     ("DB SIZE/QUOTA", database_cell),
-    ("VERSION", lambda node, _: printable(node.get("version") or NONE)),
+    ("VERSION", lambda node, _: printable(node["version"] or NONE)),
     ("CLIENT", lambda node, _: printable(node["client"])),
     ("FAULTS", faults_cell),
 )
@@ -363,7 +356,7 @@ def link_lines(links: Sequence[LinkDocument], period: str, paint: Paint) -> list
             format_measured(link["max_ms"]),
             format_measured(link["age_ms"]),
             number(link["count"]),
-            NONE if (ratio := link.get("unanswered_ratio")) is None else f"{ratio:.0%}",
+            NONE if (ratio := link["unanswered_ratio"]) is None else f"{ratio:.0%}",
         ]
         for link in links
     ]

@@ -143,8 +143,8 @@ def test_report_is_written_and_named(run: RunConclave, server: ManagementServer)
     ("code", "causes", "added"),
     [
         ("late", [cause()], [f"  cause: {DISK[0]}"]),
-        ("late", [], ["  try: conclave diagnose"]),
-        ("late", [cause(cause="undecided")], ["  try: conclave diagnose"]),
+        ("late", [], ["  try: conclave diagnose -c default"]),
+        ("late", [cause(cause="undecided")], ["  try: conclave diagnose -c default"]),
         ("down", [cause(cause="down")], []),
         ("down", [], []),
     ],
@@ -161,6 +161,6 @@ def test_health_names_the_cause_or_the_command_that_finds_it(
 
 def test_history_does_not_repeat_that_a_leader_was_killed() -> None:
     times = {"since": "", "until": None, "duration_ms": None, "gap_ms": None}
-    reign = {"leader": "n1", "term": 3, "reason": "n2 killed", **times}
+    reign = {"leader": "n1", "term": 3, "reason": "n2 killed", "cause": None, **times}
 
     assert history_lines([{**reign, "cause": cause(cause="down")}]) == history_lines([reign])

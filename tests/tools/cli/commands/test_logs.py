@@ -84,7 +84,7 @@ def test_events_of_an_absent_cluster_exits_3(run: RunConclave) -> None:
     result = run("events")
 
     assert result.exit_code == Exit.NOT_RUNNING
-    assert "cluster 'default' not found" in result.stderr
+    assert "cluster 'default' is not running" in result.stderr
 
 
 def test_history(run: RunConclave, server: ManagementServer) -> None:

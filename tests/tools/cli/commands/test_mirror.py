@@ -23,7 +23,7 @@ def test_mirror_names_the_end_that_does_not_run(
     result = run("mirror", *ends)
 
     assert result.exit_code == Exit.NOT_RUNNING
-    assert "cluster 'nosuch' is not running" in result.stderr
+    assert "no cluster named 'nosuch' is known" in result.stderr
     assert "conclave up -c nosuch" in result.stderr
 
 

@@ -87,7 +87,7 @@ def test_node_command_that_fails_names_the_nodes(
 @pytest.mark.parametrize(
     ("error", "code"),
     [
-        (NoSuchNode("no node 'n9'", hint="conclave status"), Exit.NOT_RUNNING),
+        (NoSuchNode("no node 'n9'", hint="conclave status"), Exit.USAGE),
         (Degraded("no quorum"), Exit.DEGRADED),
         (WaitTimeout("not in time"), Exit.TIMED_OUT),
         (StartFailed("n2 exited 1", data={"log": ["first", "last"]}), Exit.FAILED),
@@ -133,5 +133,5 @@ def test_remove_of_a_cluster_names_the_command_for_clusters(
 
     result = run("remove", "default")
 
-    assert result.exit_code == Exit.NOT_RUNNING
+    assert result.exit_code == Exit.USAGE
     assert "conclave rm NAME" in result.stderr

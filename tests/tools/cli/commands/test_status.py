@@ -52,6 +52,17 @@ def test_status_of_an_unready_cluster_exits_6(
         assert shown in result.stdout
 
 
+def test_status_without_a_quorum_says_unavailable(
+    run: RunConclave, server: ManagementServer
+) -> None:
+    server.status |= {"state": "DEGRADED", "health": health_document(leader=None)}
+
+    printed = run("status").stdout
+
+    assert printed.startswith("default  unavailable  NOT SERVING")
+    assert "degraded" not in printed.splitlines()[0].lower()
+
+
 @pytest.mark.parametrize(
     ("health", "code", "printed"),
     [
@@ -60,7 +71,7 @@ def test_status_of_an_unready_cluster_exits_6(
             health_document(n3={"behind_ms": 4_000}),
             5,
             "default  degraded, tolerates no failures\n  n3 is 4.0 s behind the leader's log\n"
-            "  try: conclave diagnose\n",
+            "  try: conclave diagnose -c default\n",
         ),
         (health_document(leader=None), 6, "default  unavailable\n  no leader is available\n"),
     ],

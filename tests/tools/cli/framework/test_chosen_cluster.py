@@ -12,6 +12,7 @@ import pytest
 
 from conclave.cluster.host.places import data_root
 from conclave.cluster.model.errors import BadRequest
+from conclave.cluster.model.hints import again, command, then
 from conclave.cluster.settings.config import ClusterConfig, Identity, save
 from conclave.tools.cli.framework.chosen_cluster import chosen_name
 from conclave.tools.cli.framework.exit import Failure
@@ -138,32 +139,26 @@ def test_temporary_cluster_is_not_guessed_for_a_wipe_or_beside_default(
     assert for_wipe == beside_default == ("default" if is_temporary else name)
 
 
-@pytest.mark.usefixtures("stopped_default", "shop")
-def test_hints_in_results_name_default_while_another_cluster_runs(
-    capsys: pytest.CaptureFixture[str],
-) -> None:
-    commands = ["conclave recover", "conclave snapshot restore FILE --bump-revision"]
-    for session in (Session(cluster="default"), Session(cluster="default", json=True)):
-        chosen_name(session)
-        session.result({"plan": {"instead": commands}}, [f"  next: {', then '.join(commands)}"])
+def test_hint_of_a_failure_names_default(run: RunConclave, server: ManagementServer) -> None:
+    server.verbs["kill"] = raising(BadRequest("no", hint=then(command("recover"), again())))
 
-    text, document = capsys.readouterr().out.splitlines()
+    hint = error_of(run("kill", "n1", "--json"))["hint"]
 
-    named = [f"{command} -c default" for command in commands]
-    assert text == f"  next: {', then '.join(named)}"
-    assert json.loads(document) == {"plan": {"instead": named}}
+    assert hint == "conclave recover -c default, then run the command again"
 
 
-@pytest.mark.usefixtures("stopped_default")
-@pytest.mark.parametrize("in_file", [False, True])
-def test_hint_names_default_if_a_setting_names_another_cluster(
-    home: Path, monkeypatch: pytest.MonkeyPatch, in_file: bool
-) -> None:
-    if in_file:
-        (home / "conclave.toml").write_text('cluster = "shop"')
-    else:
-        monkeypatch.setenv("CONCLAVE_CLUSTER", "shop")
-    session = Session(cluster="default")
+@pytest.mark.usefixtures("shop")
+def test_repetition_names_the_cluster_that_was_guessed() -> None:
+    session = Session()
     chosen_name(session)
 
-    assert session.safe_hint("conclave recover") == "conclave recover -c default"
+    assert str(session.addressed(again(yes=True))) == "run the command again with --yes -c shop"
+
+
+def test_result_is_printed_as_it_is(home: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    session = Session(cluster="default", json=True)
+    chosen_name(session)
+
+    session.result({"hint": "conclave recover"}, [])
+
+    assert json.loads(capsys.readouterr().out) == {"hint": "conclave recover"}

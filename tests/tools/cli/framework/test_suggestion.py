@@ -113,7 +113,7 @@ def test_each_suggested_command_parses(home: Path) -> None:
             *([value_of(typed.split()[-1])] if typed.endswith(("-f", "-dir")) else []),
         ]
         found = suggest(conclave, words)
-        if not template.startswith("etcdctl"):
+        if not template.startswith("etcdctl") and "--help" not in template:
             parse(found.line if found else f"conclave {typed}")
 
 

@@ -82,6 +82,7 @@ def test_history_lines_ended_and_present_reign() -> None:
         "duration_ms": 60_000.0,
         "gap_ms": None,
         "reason": "start",
+        "cause": None,
     }
     present: Reign = {
         **ended,

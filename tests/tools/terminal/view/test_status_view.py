@@ -117,6 +117,7 @@ def test_status_lines_wide_adds_own_views_and_links() -> None:
         "max_ms": 3.0,
         "age_ms": 12.0,
         "count": 4711,
+        "unanswered_ratio": None,
     }
 
     lines = status_lines(status_document(links=[link]), wide=True)
@@ -137,7 +138,7 @@ def test_status_lines_corrupt_node_with_the_way_out() -> None:
     lines = status_lines(status_document(node_document("n2", faults=["corrupt", "alarm"]), *nodes))
 
     assert lines[-1].startswith("n2: corrupt")
-    assert lines[-1].endswith("conclave replace n2")
+    assert lines[-1].endswith("conclave replace n2 -c default")
 
 
 def test_status_lines_full_store_with_the_way_out() -> None:
@@ -171,7 +172,7 @@ def test_status_lines_do_not_offer_to_replace_the_only_copy() -> None:
         line = status_lines(status_document(*nodes, quorum=quorum, operation="replace"))[-1]
 
         assert "conclave replace" not in line
-        assert line.endswith("conclave alarm disarm --force")
+        assert line.endswith("conclave alarm disarm --force -c default")
 
 
 def test_status_lines_let_a_node_that_is_down_decide_whose_data_is_right() -> None:
@@ -180,7 +181,7 @@ def test_status_lines_let_a_node_that_is_down_decide_whose_data_is_right() -> No
     line = status_lines(status_document(*torn, node_document("n3", state="stopped")))[-1]
 
     assert "conclave replace" not in line
-    assert line.endswith("conclave start n3")
+    assert line.endswith("conclave start n3 -c default")
 
 
 def test_members_that_etcdctl_has_added_are_named() -> None:
