@@ -143,7 +143,7 @@ def test_unsteady_cluster_gets_no_fault(cluster: LiveCluster) -> None:
         cluster.client.resume(["n3"])
 
     assert ran.returncode == Exit.VOID, ran.stdout + ran.stderr
-    assert "n3 is paused (conclave resume n3)" in ran.stderr
+    assert "n3 is paused (conclave resume n3 -c drilled)" in ran.stderr
     assert report.injections == ()
     assert cluster.events(since, "node.signalled") == []
 
