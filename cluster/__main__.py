@@ -52,7 +52,7 @@ OUTSIDE_MODULES = (
 """Modules that the zygote loads for a target, an etcd that others run."""
 SUPERVISOR_MODULES = (
     "conclave.cluster.daemon.daemon",
-    "conclave.cluster.members.member_client",
+    "conclave.cluster.operations.member_client",
     "multiprocess.popen_forkserver",
     "encodings.idna",  # for the first name of a host
 )

@@ -15,13 +15,13 @@ from typing import TYPE_CHECKING
 from conclave.cluster.drivers.local.retirement import Retirement
 from conclave.cluster.drivers.wiring import drive
 from conclave.cluster.engine.own import Engine
+from conclave.cluster.engine.registry import NodeRegistry
 from conclave.cluster.host.event import EventLog
 from conclave.cluster.management.program import Program
 from conclave.cluster.members.disk_loss import DiskLoss
-from conclave.cluster.members.registry import NodeRegistry
-from conclave.cluster.members.requests import Requests
 from conclave.cluster.model.errors import ClusterError, StartFailed
 from conclave.cluster.model.hints import command
+from conclave.cluster.operations.requests import Requests
 from conclave.cluster.process.forker import Forker
 from conclave.cluster.process.zygote import ForkedChild, Zygote
 from conclave.cluster.resources.ports import Reservation
@@ -42,7 +42,7 @@ from conclave.transport.shared_memory.document import DocumentWriter
 
 if TYPE_CHECKING:
     from conclave.cluster.measurement.access import Access
-    from conclave.cluster.members.member_client import Members
+    from conclave.cluster.operations.member_client import Members
     from conclave.cluster.settings.connection_check import ConnectionCheck
     from conclave.node.client.etcd_client import EtcdClient
 

@@ -6,9 +6,8 @@ The methods for the whole cluster need the status and the shutdown, so `life` ad
 from __future__ import annotations
 
 import time
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Callable
 from random import SystemRandom
-from typing import Any
 
 from conclave.cluster.backups.commands import SnapshotCommands
 from conclave.cluster.backups.schedule.change_recording import ChangeRecording
@@ -26,7 +25,7 @@ from conclave.cluster.members.commands import Commands
 from conclave.cluster.members.defrag import Defragmentation
 from conclave.cluster.members.maintenance import Maintenance
 from conclave.cluster.members.process_commands import ProcessCommands
-from conclave.cluster.members.settings.reconfiguration import Reconfiguration
+from conclave.cluster.members.reconfiguration import Reconfiguration
 from conclave.cluster.members.transfers import Transfers
 from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.operations.access import Access as JobAccess
@@ -50,14 +49,12 @@ class Handlers:
 
     Args:
         status: returns the status document.
-        call: runs a method as the management socket does.
     """
 
     def __init__(
         self,
         core: Core,
         status: Callable[[], StatusDocument],
-        call: Callable[[str, Mapping[str, Any]], Awaitable[Mapping[str, Any]]],
     ) -> None:
         self._core = core
         self._status = status
@@ -115,7 +112,6 @@ class Handlers:
         self.reconciliation = Reconciliation(turns, [replacement, controller, reconfiguration])
         self.repairs = Repairs(
             commands,
-            call,
             paths,
             turns,
             self.diagnosis,

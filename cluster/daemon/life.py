@@ -54,7 +54,6 @@ class Daemon:
         self._handlers: Handlers = Handlers(
             core,
             status=lambda: self._api.status(),
-            call=lambda method, params: self._api.call(method, params),
         )
         self._api: Api = Api(core, self._handlers)
         self.shutdown = Shutdown(core, self._handlers)

@@ -10,13 +10,13 @@ from conclave.cluster.drivers.local.placement import NodePlacement
 from conclave.cluster.drivers.local.provisioner import NodeProvisioner
 from conclave.cluster.drivers.local.retirement import Retirement
 from conclave.cluster.engine.own import Engine, Fork
+from conclave.cluster.engine.registry import NodeRegistry
 from conclave.cluster.members.changes.commands import MemberCommands
 from conclave.cluster.members.changes.steps import Steps
 from conclave.cluster.members.commands import Commands
 from conclave.cluster.members.driver import Driver
 from conclave.cluster.members.gate import Gate
-from conclave.cluster.members.registry import NodeRegistry
-from conclave.cluster.members.requests import Requests
+from conclave.cluster.operations.requests import Requests
 from conclave.cluster.settings.config import ClusterPaths
 from conclave.cluster.stores.placement import Placement
 from conclave.cluster.supervisor.supervisor import Supervisor

@@ -1,6 +1,7 @@
 """Engines: the programs that nodes can run, conclave's own or a real etcd.
 
 own                                 the interface `Engine`, and the engine for conclave's own nodes
+registry                            the port, the status page and the directory of each node
 etcd                                the engine that runs real etcds
 binary, command, child_main         find an etcd, build its command line, and start it
 etcd_log, etcd_crash, etcd_version  read its WAL, the cause of its crash, and its version

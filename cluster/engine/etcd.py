@@ -212,7 +212,7 @@ class EtcdEngine(Engine):
         else:
             # Here, and not in the gate: the restart policy and `up` start a process too.
             store = store_in(paths.database(name), identity.cluster_id, identity.member_id(name))
-            error = may_start(Member(name=name, inspection=Inspection(store=store)), config.name)
+            error = may_start(Member(name=name, inspection=Inspection(store=store)))
             refusal = error.message if error else ""
         self._refusals[name] = refusal
         return MemberOrder(name, arguments, str(paths.run_directory), str(paths.log(name)), refusal)

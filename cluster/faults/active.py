@@ -26,6 +26,7 @@ from conclave.cluster.faults.fault import (
     NewFault,
     PartFault,
     PauseFault,
+    cuts_link,
     describe,
     kind_of,
     members_of,
@@ -72,7 +73,7 @@ class ActiveFault:
 
     def document(self, hits: int) -> FaultDocument:
         """The fault as the management API shows it."""
-        return {
+        document: FaultDocument = {
             "id": self.fault.id,
             "kind": kind_of(self.fault),
             "target": self.target,
@@ -81,6 +82,9 @@ class ActiveFault:
             "ends_ms": None if self.ends_ms is None else round(self.ends_ms, 3),
             "hits": hits,
         }
+        if cuts_link(self.fault):
+            document["cuts"] = True
+        return document
 
 
 class ActiveFaults:

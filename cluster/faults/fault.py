@@ -66,6 +66,13 @@ def members_of(fault: InjectedFault) -> set[int]:
     return {fault.member} - {CLIENTS}
 
 
+def cuts_link(fault: InjectedFault) -> bool:
+    """Whether no message passes the link of a fault."""
+    if isinstance(fault, LinkFault) and fault.answer is None:
+        return fault.impairment.blocked or fault.impairment.loss == 1
+    return isinstance(fault, PartFault)
+
+
 def describe(fault: InjectedFault) -> str:
     """A fault in the words of the command that injects it."""
     match fault:

@@ -18,7 +18,7 @@ from conclave.cluster.settings.config import ClusterConfig, ClusterPaths
 from conclave.transport.tls import ClientFiles
 
 if TYPE_CHECKING:
-    from conclave.cluster.members.member_client import Members
+    from conclave.cluster.operations.member_client import Members
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,7 +42,7 @@ class Program:
 def load_members(tls: ClientFiles | None, token: str, login: tuple[str, str] | None) -> Members:
     """Create the usual client for members. Its first import takes longer than that of the
     supervisor, so call this in a thread."""
-    from conclave.cluster.members.member_client import Members
+    from conclave.cluster.operations.member_client import Members
 
     return Members(tls, token, login)
 

@@ -6,13 +6,11 @@ driver             what the gate needs of each kind of cluster; see `cluster.dri
 commands           selects nodes and services, and runs an action on each
 process_commands   `start`, `stop`, `kill`, `restart`, `pause` and the like
 changes/           `add`, `promote`, `remove` and `replace`
-settings/          `up --rolling`, and the check of a new release
+reconfiguration    `up --rolling`, and the record of its intent
 rolling, order     act on one node at a time, while the quorum lasts
 transfers          `transfer`
 defrag, gain       `defrag`, and the space that it frees
 maintenance        the rules of these commands where others depend on the cluster
 disk_loss          `kill --lose-disk`
 parts              the parts of services, as subjects of the same commands
-registry           the port, the status page and the directory of each node
-requests           sends a request to the voters with `member_client`, and repeats it
 """

@@ -13,7 +13,6 @@ from conclave.cluster.members.commands import INTERRUPTED, Commands
 from conclave.cluster.members.gain import Gain
 from conclave.cluster.members.maintenance import Maintenance
 from conclave.cluster.members.order import leader_last
-from conclave.cluster.members.requests import Requests
 from conclave.cluster.members.rolling import await_catch_up
 from conclave.cluster.members.transfers import Transfers
 from conclave.cluster.methods.nodes import Defrag
@@ -22,6 +21,7 @@ from conclave.cluster.model.errors import ClusterError, Degraded, Unsafe
 from conclave.cluster.model.hints import command
 from conclave.cluster.model.state import State
 from conclave.cluster.operations.caller import caller_has_left
+from conclave.cluster.operations.requests import Requests
 from conclave.cluster.supervisor.table import Node
 from conclave.progress import report
 

@@ -21,9 +21,9 @@ from math import floor
 from typing import Final
 
 from conclave.cluster.host.deadline import Deadline
-from conclave.cluster.members.requests import Requests
 from conclave.cluster.model.document import Affected
 from conclave.cluster.model.errors import ClusterError, WaitTimeout
+from conclave.cluster.operations.requests import Requests
 from conclave.cluster.supervisor.supervisor import Supervisor
 from conclave.cluster.supervisor.table import Node
 from conclave.progress import report

@@ -52,7 +52,7 @@ SIGNALS = {name: number for number in signal.Signals for name in (number.name, n
 
 
 class NodeDisks(Protocol):
-    """The files of the nodes. `daemon.Daemon` implements it."""
+    """The files of the nodes. `daemon.core.Core` implements it."""
 
     def log_path(self, node: str) -> str:
         """The log file of a node."""

@@ -435,6 +435,8 @@ class FaultDocument(TypedDict):
     """On the same clock; null = until it is healed or the supervisor exits."""
     hits: int
     """How often the fault had an effect: messages, syncs, passes of a failpoint."""
+    cuts: NotRequired[bool]
+    """Present if no message passes the link."""
 
 
 class FaultsDocument(TypedDict):

@@ -37,10 +37,6 @@ class ClusterError(Exception):
         """The hint as text, for people."""
         return str(self.advice)
 
-    @hint.setter
-    def hint(self, text: str) -> None:  # LEGACY: deleted when the last caller is gone
-        self.advice = Hint(text)
-
     def document(self) -> dict[str, Any]:
         """The error as the management API answers it."""
         return {
@@ -119,6 +115,13 @@ class NoSuchNode(ClusterError):
 
     code = "no-such-node"
     exit_code = 2
+
+
+class NoLeader(NoSuchNode):
+    """The selector `leader` matches no node, because the cluster has no leader now."""
+
+    code = "no-leader"
+    exit_code = 6
 
 
 class WaitTimeout(ClusterError):

@@ -10,7 +10,6 @@ command without `-c` may reach another cluster. Code reads the `commands` of a h
 
 from __future__ import annotations
 
-import re
 import shlex
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, Final, NamedTuple
@@ -19,7 +18,18 @@ OptionValue = str | int | float | bool | Sequence[str] | None
 REPETITION: Final = ""
 """The method of the command that has just failed."""
 WITHOUT_CLUSTER: Final = frozenset(
-    {"completion", "drill", "explore", "help", "ls", "mirror", "run", "target", "version"}
+    {
+        "completion",
+        "drill",
+        "explore",
+        "help",
+        "kube.scenario",
+        "ls",
+        "mirror",
+        "run",
+        "target",
+        "version",
+    }
 )
 """These commands use no cluster, or start their own unless `-c` names one."""
 NAMED_BY_ARGUMENT: Final = frozenset({"connect", "rm"})
@@ -42,11 +52,13 @@ class Command(NamedTuple):
     @property
     def lacks_cluster(self) -> bool:
         """Whether it acts on the cluster of its hint, and does not name that yet."""
-        if self.cluster is not None or self.has_option("c") or self.has_option("help"):
+        if self.cluster is not None or any(map(self.has_option, ("c", "endpoints", "help"))):
             return False
         if self.method in NAMED_BY_ARGUMENT:
             return not self.arguments
-        return self.method != REPETITION and self.method.split(".")[0] not in WITHOUT_CLUSTER
+        if self.method == REPETITION or self.method in WITHOUT_CLUSTER:
+            return False
+        return self.method.split(".")[0] not in WITHOUT_CLUSTER
 
     def __str__(self) -> str:
         """The command line for a POSIX shell."""
@@ -220,50 +232,3 @@ def free_connections_hint(node: str, port: int) -> Hint:
     """The hint for a node at its limit of client connections."""
     comment = f"  # closes them; `ss -tnp dport = :{port}` shows their programs"
     return Hint(command("restart", node), comment)
-
-
-# LEGACY: deleted when the last caller is gone.
-
-VERBS = (
-    "up|down|rm|start|stop|restart|resume|heal|add|promote|remove|replace|recover|wait|status"
-    "|compact|defrag|alarm disarm|snapshot save FILE|snapshot restore (?:FILE|/[^\\s,;]+)"
-    "|kill|logs|repair|health|diagnose|kube up|kube down"
-)
-
-
-ARGUMENT = (
-    r"n\d+|all|down|paused|running|healthy|leader|followers|learners|supervisor"
-    r"|\d\w*|-[nf]|--[a-z-]+(?: (?:[A-Z]+|etcd|root))?"
-)
-
-
-COMMAND = rf"\bconclave (?:{VERBS})(?: (?:{ARGUMENT}))*(?=[,;]|$| first| or | && |  # | · |\x1b)"
-"""A whole command that acts on the chosen cluster, and has no `-c`."""
-
-
-_AGAIN = (
-    r"(?P<advice>run the (?:same )?command again|rerun th(?:e|is) command)(?! with -c)(?: with)?"
-)
-"""Such as `run the command again with --user root`."""
-
-
-def for_cluster(
-    cluster: str, value: Hint | str, *, is_ephemeral: bool = False, others_run: bool = False
-) -> str:
-    """Add `-c` to each such command, and a backup before an ephemeral cluster is stopped.
-
-    `default` is named only if `others_run`, because a command would choose one of those.
-    """
-    hint = str(value)
-    # With `rm` or `stop` beside it, `down` is what the user has asked for.
-    if is_ephemeral and "conclave down" in hint and not re.search(r"conclave (rm|stop)\b", hint):
-        hint = hint.replace("conclave down", "conclave snapshot save FILE, then conclave down", 1)
-        hint += "; down deletes an ephemeral cluster's data, so add --from-snapshot FILE to up"
-    if cluster == "default" and not others_run:
-        return hint
-    return re.sub(COMMAND, lambda found: f"{found[0]} -c {cluster}", hint)
-
-
-def for_repetition(cluster: str, hint: str) -> str:
-    """Add `-c` to the advice to repeat a command that has chosen its cluster by itself."""
-    return re.sub(_AGAIN, f"\\g<advice> with -c {cluster}", hint)

@@ -87,6 +87,6 @@ def _cut_from(status: StatusDocument, name: str) -> set[str]:
     cut = set()
     for fault in status["faults"]:
         ends = set(fault["target"].split(":"))
-        if name in ends and any(word in fault["text"] for word in ("blocked", "loss 100%")):
+        if name in ends and fault.get("cuts"):
             cut |= ends - {name}
     return cut

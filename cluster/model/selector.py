@@ -21,7 +21,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from random import Random
 
-from conclave.cluster.model.errors import BadRequest, NoSuchNode
+from conclave.cluster.model.errors import BadRequest, NoLeader, NoSuchNode
 from conclave.cluster.model.hints import command
 from conclave.cluster.model.names import NAME, NODE_NAME, node_number
 from conclave.cluster.model.quorum import quorum_of
@@ -129,14 +129,17 @@ def _matching(text: str, nodes: Nodes) -> list[Candidate]:
 
 def _no_match(text: str, nodes: Nodes) -> NoSuchNode:
     names = [node.name for node in nodes]
-    message = "there is no leader right now" if text == "leader" else f"no node matches {text!r}"
+    data = {"selector": text, "nodes": names}
+    if text == "leader":
+        return NoLeader("there is no leader right now", hint=command("status"), data=data)
+    message = f"no node matches {text!r}"
     if NAME.fullmatch(text) and not NODE_NAME.fullmatch(text) and text not in WORDS:
         from conclave.spelling import meant
 
         near = meant(text, WORDS)
         message = f"node or service {text!r} not found"
         message += f"; did you mean {near}?" if near else ""
-    return NoSuchNode(message, hint=command("status"), data={"selector": text, "nodes": names})
+    return NoSuchNode(message, hint=command("status"), data=data)
 
 
 def _alive(nodes: Nodes) -> list[Candidate]:

@@ -21,7 +21,7 @@ An automatic replacement goes repair → methods → members → drivers. The fi
     7. members/changes/commands.py      waits its turn, and selects the node (members/commands.py)
     8. members/gate.py                  checks it with rules/may_leave.py and rules/may_start.py
     9. members/changes/controller.py    records the change.py, and takes each next_step.py
-   10. members/requests.py              removes the member, adds a learner, and later promotes it
+   10. operations/requests.py           removes the member, adds a learner, and later promotes it
    11. members/changes/steps.py         retires the old process, and has the gate start the new one
 
 For the nodes that the supervisor runs:

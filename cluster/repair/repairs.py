@@ -39,12 +39,11 @@ PRUNE_S: Final = 3_600.0
 
 
 class Repairs:
-    """The repairs of one cluster. `_call` is unused: steps go to the dispatcher."""
+    """The repairs of one cluster."""
 
     def __init__(
         self,
         commands: Commands,
-        _call: object,
         paths: ClusterPaths,
         turns: Turns,
         diagnosis: DiagnosisCommands,

@@ -25,16 +25,16 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from conclave.atomic_file import sync_path
 from conclave.cluster.directories.space import keeping_reserve
+from conclave.cluster.engine.registry import NodeRegistry
 from conclave.cluster.host.places import read_json, write_json
 from conclave.cluster.host.refusal import usable
 from conclave.cluster.members.commands import Commands
-from conclave.cluster.members.registry import NodeRegistry
-from conclave.cluster.members.requests import Requests
 from conclave.cluster.methods.data import NamedState, Restore, RestoredState, Save
 from conclave.cluster.model.errors import BadRequest, Conflict, Degraded
 from conclave.cluster.model.hints import Hint, command, separated
 from conclave.cluster.model.names import NAME
 from conclave.cluster.model.state import State
+from conclave.cluster.operations.requests import Requests
 from conclave.cluster.resources.aside import sync_tree
 from conclave.cluster.stores import intent
 from conclave.cluster.stores.contents import revisions

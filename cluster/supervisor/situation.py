@@ -49,7 +49,6 @@ def situation_of(
     full = Space(finding=NOSPACE, has_alarm=True) if "NOSPACE" in alarms else None
     return Situation(
         members=members,
-        cluster=facts.name,
         leader=facts.leader,
         serves=health["state"] != "unavailable",
         dispute=dispute,

@@ -25,8 +25,8 @@ from typing import NoReturn
 import msgspec
 
 from conclave.cluster.management.program import NODE
-from conclave.cluster.members.member_client import Members
 from conclave.cluster.model.errors import ClusterError
+from conclave.cluster.operations.member_client import Members
 from conclave.cluster.process.child_main import Descriptor, leave_parents
 from conclave.node.config import Limits, NodeConfig
 from conclave.node.metrics.status_page import NodeStatus, StatusPage

@@ -82,6 +82,9 @@ def status_document(*nodes: NodeDocument, **facts: Any) -> StatusDocument:
     ]
     ready: StatusDocument = {
         "schema": STATUS_SCHEMA,
+        "groups": [],
+        "operation": None,
+        "causes": [],
         "engine": "conclave",
         "cluster": "default",
         "state": "READY",

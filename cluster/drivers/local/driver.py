@@ -7,8 +7,8 @@ from dataclasses import replace
 from conclave.cluster.drivers.last_seen import LastSeen, Seen
 from conclave.cluster.drivers.supervised import SupervisedDriver
 from conclave.cluster.engine.own import Engine
+from conclave.cluster.engine.registry import NodeRegistry
 from conclave.cluster.host.places import is_mount_point
-from conclave.cluster.members.registry import NodeRegistry
 from conclave.cluster.members.rules.inspection import Inspection
 from conclave.cluster.model.document import Event
 from conclave.cluster.model.state import State

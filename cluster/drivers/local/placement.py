@@ -6,8 +6,8 @@ import asyncio
 from collections.abc import Callable
 from typing import Final
 
+from conclave.cluster.engine.registry import NodeRegistry
 from conclave.cluster.host.deadline import Deadline
-from conclave.cluster.members.registry import NodeRegistry
 from conclave.cluster.model.errors import ClusterError, WaitTimeout
 from conclave.cluster.model.recovery import Replaced
 from conclave.cluster.model.state import State

@@ -6,15 +6,15 @@ from dataclasses import replace
 
 from conclave.cluster.directories.space import check_room
 from conclave.cluster.drivers.local.retirement import Retirement
+from conclave.cluster.engine.registry import NodeRegistry
 from conclave.cluster.host.deadline import Deadline
 from conclave.cluster.members.changes.next_step import Actual, Progress
 from conclave.cluster.members.changes.steps import STARTS_MAX, Provisioner
-from conclave.cluster.members.registry import NodeRegistry
-from conclave.cluster.members.requests import COMING
 from conclave.cluster.members.rules.inspection import Inspection
 from conclave.cluster.model.errors import ClusterError
 from conclave.cluster.model.hints import command, either, then
 from conclave.cluster.model.state import DOWN, State
+from conclave.cluster.operations.requests import COMING
 from conclave.cluster.process.restart_policy import ExitClass
 from conclave.cluster.supervisor.donor import choose_donor
 from conclave.cluster.supervisor.supervisor import Supervisor

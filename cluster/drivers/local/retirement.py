@@ -9,7 +9,7 @@ import asyncio
 import signal
 from typing import Final
 
-from conclave.cluster.members.registry import NodeRegistry
+from conclave.cluster.engine.registry import NodeRegistry
 from conclave.cluster.model.errors import WaitTimeout
 from conclave.cluster.model.state import State
 from conclave.cluster.supervisor.supervisor import Supervisor

@@ -21,12 +21,12 @@ from conclave.cluster.engine.external.tracker import Tracker
 from conclave.cluster.engine.own import Fork
 from conclave.cluster.host.deadline import Deadline
 from conclave.cluster.members.driver import Driver
-from conclave.cluster.members.requests import Requests
 from conclave.cluster.members.rules.inspection import Inspection
-from conclave.cluster.members.settings.upgrade import check_release
 from conclave.cluster.model.errors import ClusterError, Conflict, StartFailed, Unsafe, WaitTimeout
 from conclave.cluster.model.hints import Hint, again, command, then
 from conclave.cluster.model.state import State
+from conclave.cluster.operations.requests import Requests
+from conclave.cluster.operations.upgrade import check_release
 from conclave.cluster.process.attendant import STILL_RUNS
 from conclave.cluster.settings.config import ClusterPaths
 from conclave.cluster.supervisor.supervisor import Supervisor

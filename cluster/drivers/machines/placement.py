@@ -25,9 +25,9 @@ from conclave.cluster.drivers.machines.room import check_space, store_of
 from conclave.cluster.engine.external.engine import ConnectedEngine
 from conclave.cluster.engine.external.tracker import Tracker
 from conclave.cluster.engine.external.view import database_of
+from conclave.cluster.engine.registry import NodeRegistry
 from conclave.cluster.host.log_file import size_of
 from conclave.cluster.members.gate import Gate
-from conclave.cluster.members.registry import NodeRegistry
 from conclave.cluster.members.rules.inspection import Inspection
 from conclave.cluster.model.errors import ClusterError, Unsafe
 from conclave.cluster.model.hints import Hint, command, separated, then

@@ -14,20 +14,20 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 import msgspec
 
+from conclave.cluster.engine.registry import NodeRegistry
 from conclave.cluster.host.deadline import Deadline
 from conclave.cluster.members.changes.change import Change
 from conclave.cluster.members.changes.controller import Controller
 from conclave.cluster.members.changes.next_step import Actual
 from conclave.cluster.members.commands import Commands
 from conclave.cluster.members.defrag import Defragmentation
-from conclave.cluster.members.registry import NodeRegistry
-from conclave.cluster.members.requests import CALL_S, Requests, deadline_after
 from conclave.cluster.methods import members as api
 from conclave.cluster.methods.members import Authenticated
 from conclave.cluster.methods.nodes import Defrag
 from conclave.cluster.model.document import Affected
 from conclave.cluster.model.errors import ClusterError, Conflict
 from conclave.cluster.model.hints import Hint, again, command, either, then
+from conclave.cluster.operations.requests import CALL_S, Requests, deadline_after
 from conclave.cluster.operations.turns import Turns
 from conclave.cluster.supervisor.table import Node
 

@@ -21,13 +21,6 @@ from conclave.cluster.members.changes.next_step import (
 )
 from conclave.cluster.members.changes.steps import Steps
 from conclave.cluster.members.commands import INTERRUPTED
-from conclave.cluster.members.requests import (
-    CALL_S,
-    COMING,
-    Requests,
-    deadline_after,
-    left_ms,
-)
 from conclave.cluster.members.transfers import Transfers
 from conclave.cluster.model.document import Event
 from conclave.cluster.model.errors import ClusterError, NotReady, WaitTimeout
@@ -35,6 +28,13 @@ from conclave.cluster.model.hints import AS_ROOT, Hint, again, command, then
 from conclave.cluster.model.state import DOWN, State
 from conclave.cluster.operations.caller import caller_has_left
 from conclave.cluster.operations.reconciliation import Unfinished
+from conclave.cluster.operations.requests import (
+    CALL_S,
+    COMING,
+    Requests,
+    deadline_after,
+    left_ms,
+)
 from conclave.cluster.settings.config import ClusterPaths
 from conclave.cluster.supervisor.catching_up import reporting
 from conclave.cluster.supervisor.status import recovery_hint

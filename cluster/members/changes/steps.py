@@ -15,9 +15,9 @@ from typing import Final, Protocol
 from conclave.cluster.host.deadline import Deadline
 from conclave.cluster.members.changes.next_step import Actual
 from conclave.cluster.members.gate import Gate
-from conclave.cluster.members.requests import Requests
 from conclave.cluster.members.rules.inspection import Inspection
 from conclave.cluster.model.errors import ClusterError
+from conclave.cluster.operations.requests import Requests
 from conclave.cluster.supervisor.table import Node
 
 STARTS_MAX: Final = 3

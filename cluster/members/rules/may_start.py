@@ -20,13 +20,10 @@ from conclave.cluster.model.errors import ClusterError, Conflict
 from conclave.cluster.model.hints import Hint, again, command, separated, then
 
 
-def may_start(
-    member: Member, _cluster: str = "", /, *, with_new_store: bool = False
-) -> ClusterError | None:
+def may_start(member: Member, *, with_new_store: bool = False) -> ClusterError | None:
     """The refusal to start an inspected member; None = it may start.
 
     Args:
-        _cluster: unused, because a hint gets its cluster later. Leave it out.
         with_new_store: an operation gives it another store first.
     """
     found = member.inspection

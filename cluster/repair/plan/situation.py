@@ -36,8 +36,6 @@ class SlowLeader:
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Situation:
     members: Sequence[Member]
-    cluster: str = "default"
-    """Its name, for hints."""
     leader: str | None = None
     serves: bool = True
     """The cluster commits writes, unless an alarm refuses them."""

@@ -209,6 +209,7 @@ def test_fault_expires_by_the_supervisors_clock(daemon: Daemon) -> None:
         "target": "n1:n2",
         "text": "blocked",
     }
+    assert fault["cuts"]
     assert daemon.client.faults()["faults"] == []
     assert published_faults(daemon) == ()
 

@@ -7,6 +7,8 @@ import pytest
 from conclave.cluster.model.node_choice import serving_first
 from tests.support.status_document import node_document, status_document
 
+CUTS = ("blocked", "loss 100%")
+
 
 @pytest.mark.parametrize(
     ("first_node", "faults", "leader", "chosen"),
@@ -28,7 +30,9 @@ def test_first_endpoint_serves(first_node, faults, leader, chosen):
         node_document("n1", client="n1", **first_node),
         *(node_document(name, client=name) for name in ("n2", "n3")),
         leader=leader,
-        faults=[{"target": link, "text": text} for link, text in faults.items()],
+        faults=[
+            {"target": link, "text": text, "cuts": text in CUTS} for link, text in faults.items()
+        ],
     )
 
     ordered = serving_first(status, status["endpoints"])

@@ -232,7 +232,7 @@ def test_new_directory_names_the_previous_one(home: ConclaveHome) -> None:
 
     said = home("up", "1", "--data", "second", "--ports", "auto").stderr
 
-    assert f"then conclave up -c default --data {first}" in said
+    assert f"then conclave up --data {first} -c default" in said
 
 
 def test_old_copy_does_not_return_after_a_wipe_of_the_moved_data(home: ConclaveHome) -> None:
@@ -242,8 +242,8 @@ def test_old_copy_does_not_return_after_a_wipe_of_the_moved_data(home: ConclaveH
     refused = home("up")
 
     assert refused.returncode == Exit.CONFLICT
-    assert f"older copy: conclave up -c default --data {old}" in refused.stderr
-    assert "to delete that too: conclave rm -c default" in refused.stderr
+    assert f"older copy: conclave up --data {old} -c default" in refused.stderr
+    assert "to delete that too: conclave rm default" in refused.stderr
     home.done("rm", "-c", "default", "--yes")
     assert (home.document("ls")["clusters"], old.exists()) == ([], False)
 

@@ -277,7 +277,7 @@ def test_error_has_the_code_of_the_socket_beside_its_own(shared: ConclaveHome) -
         for words in (["n9"], ["n1", "-c", "no"])
     )
 
-    assert (node["code"], node["socket_code"]) == ("not_running", "no-such-node")
+    assert (node["code"], node["socket_code"]) == ("usage", "no-such-node")
     assert (cluster["code"], cluster["socket_code"]) == ("not_running", "not-running")
 
 

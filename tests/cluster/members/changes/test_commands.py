@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
+from conclave.cluster.engine.registry import NodeRegistry
 from conclave.cluster.host.event import EventLog
-from conclave.cluster.members.registry import NodeRegistry
 from conclave.cluster.model.errors import BadRequest, ClusterError, Degraded
 from conclave.cluster.resources.ports import reserve
 from conclave.cluster.resources.served_nodes import ServedNodes

@@ -6,8 +6,8 @@ import asyncio
 from collections.abc import Collection, Mapping
 from typing import Final
 
-from conclave.cluster.members.requests import Requests
 from conclave.cluster.members.rules.releases import check_change, minor_of, next_minor
+from conclave.cluster.operations.requests import Requests
 
 SETTLE_S: Final = 5.0
 """The leader raises the cluster version within 4 s after the last member's upgrade."""

@@ -16,7 +16,7 @@ from conclave.cluster.supervisor.supervisor import Supervisor
 from conclave.cluster.supervisor.table import Node
 
 if TYPE_CHECKING:
-    from conclave.cluster.members.member_client import Members
+    from conclave.cluster.operations.member_client import Members
 
 CALL_S: Final = 6.0
 """Slightly longer than the members' own request timeout."""

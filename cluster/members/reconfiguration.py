@@ -19,15 +19,13 @@ from typing import Any, Final
 
 from conclave.atomic_file import sync_path
 from conclave.cluster.directories.space import DiskLow, check_room
+from conclave.cluster.engine.registry import NodeRegistry
 from conclave.cluster.host.log_file import last_lines
 from conclave.cluster.host.ownership import inner_folder
 from conclave.cluster.host.places import read_json, write_json
 from conclave.cluster.host.refusal import refusal as disk_refusal
 from conclave.cluster.members.commands import Commands
-from conclave.cluster.members.registry import NodeRegistry
-from conclave.cluster.members.requests import Requests
 from conclave.cluster.members.rolling import Rolling
-from conclave.cluster.members.settings.upgrade import check_release
 from conclave.cluster.members.transfers import Transfers
 from conclave.cluster.methods.cluster import Reconfigure
 from conclave.cluster.methods.nodes import RestartNodes
@@ -54,7 +52,9 @@ from conclave.cluster.model.reconfigured import Reconfigured
 from conclave.cluster.model.state import State
 from conclave.cluster.operations.caller import without_caller
 from conclave.cluster.operations.reconciliation import Unfinished
+from conclave.cluster.operations.requests import Requests
 from conclave.cluster.operations.turns import Turns
+from conclave.cluster.operations.upgrade import check_release
 from conclave.cluster.settings.config import ClusterConfig, ClusterPaths, check_new_backups
 from conclave.cluster.settings.live_change import differences, needs_restart, refusal
 from conclave.cluster.settings.metrics_listen import check_new_metrics_port

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from conclave.cluster.members.settings.reconfiguration import SettingsChange
+from conclave.cluster.members.reconfiguration import SettingsChange
 from conclave.cluster.model.errors import Conflict
 from conclave.cluster.settings.config import ClusterConfig, ClusterPaths
 
