@@ -9,8 +9,10 @@ HINT = re.compile(r"(?:^\s*try|; try|; next): (.+)$", re.MULTILINE)
 EXPLANATION = re.compile(r"^(?!conclave )[^:;,]+: (?=conclave )")
 ALTERNATIVE = re.compile(r"[,;] or |; |, (?=conclave )|, and if |, which |, for ")
 AGAIN = re.compile(
-    r"run the (?:same )?command again(?: with( -.+)| when .+)?$|rerun the command$|try again"
+    r"run the (?:same )?command again(?: with( -.+?))?(?: when .+)?$|rerun the command$|try again"
 )
+"""`the same` and `rerun` are the words of earlier releases, which `CONCLAVE=PATH` can name."""
+BEFORE_NEW_CLUSTER = re.compile(r"^conclave ls; .*; for a new, empty cluster: ")
 MANUAL = re.compile(r"free |mount ")
 """Each scenario frees its disk or mounts its volume before it follows a hint."""
 ASKS = re.compile(r"conclave (recover|snapshot restore|rm|down .*--wipe)\b(?!.*--yes)")
@@ -21,6 +23,11 @@ def hint_in(output: str) -> str:
     """The first hint in a command's output; "" = none."""
     found = HINT.search(output)
     return found[1] if found else ""
+
+
+def local_hint_in(output: str) -> str:
+    """As `hint_in`, for a user whose cluster is local. If it is unknown, they have deleted it."""
+    return BEFORE_NEW_CLUSTER.sub("", hint_in(output))
 
 
 def commands_of(hint: str, failed: str) -> list[str]:

@@ -4,7 +4,7 @@ import json
 import time
 from collections.abc import Callable
 
-from tests.sequences.operations.hints import READ_ONLY, commands_of, hint_in
+from tests.sequences.operations.hints import READ_ONLY, commands_of, local_hint_in
 from tests.sequences.operations.shell import Result, Shell, Violation
 from tests.support.polling import pauses
 
@@ -24,7 +24,7 @@ class User:
 
     def complete(self, command: str, result: Result) -> bool:
         """Follow the hint of a failed command. Returns whether the command has succeeded."""
-        return result.code == 0 or self._follow(hint_in(result.output), command)
+        return result.code == 0 or self._follow(local_hint_in(result.output), command)
 
     def restore_health(self) -> dict:
         """Follow hints until the cluster is healthy, and return its status."""
@@ -34,7 +34,7 @@ class User:
                 if status and status["health"]["state"] == "healthy":
                     return status
                 report = self.shell.query(REPORT).output
-                hints = filter(None, map(hint_in, report.splitlines()))
+                hints = filter(None, map(local_hint_in, report.splitlines()))
                 if hint := next((each for each in hints if not READ_ONLY.match(each)), ""):
                     self._follow(hint, "conclave health")
                     break
