@@ -13,7 +13,6 @@ from conclave.cluster.members.commands import Commands
 from conclave.cluster.methods.data import (
     CheckSnapshot,
     FlushChanges,
-    Flushed,
     ListSnapshots,
     SaveSnapshot,
     VerifySnapshots,
@@ -45,10 +44,7 @@ class SnapshotCommands:
         commands.dispatcher.handle(CheckSnapshot, self._check)
         commands.dispatcher.handle(ListSnapshots, self._list)
         commands.dispatcher.handle(VerifySnapshots, self._verify)
-        commands.dispatcher.handle(FlushChanges, self._flush)
-
-    async def _flush(self, params: FlushChanges) -> Flushed:
-        return {"saved": await self._backups.flush(times=params.times)}
+        commands.dispatcher.handle(FlushChanges, backups.handle_flush)
 
     async def _verify(self, params: VerifySnapshots) -> Verification:
         await self._backups.flush()

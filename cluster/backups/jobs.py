@@ -154,8 +154,8 @@ def check_snapshot(
     access: Access, params: api.CheckSnapshot, stream: IO[bytes] | None = None, cluster: str = ""
 ) -> SnapshotStatus:
     """`stream` has the snapshot instead of `params.path`. `cluster` is as for `save_snapshot`."""
-    from conclave.cluster.backups.snapshots.read import status, status_of
     from conclave.cluster.backups.state import Wanted
+    from conclave.cluster.engine.snapshot_input import status, status_of
 
     if stream or not Wanted.of(params.path, params).needs_building:
         return status(stream or Path(params.path))
@@ -177,7 +177,7 @@ def _cluster_of(access: Access, name: str) -> tuple[str, Path | None]:
 
 def digest_of(path: Path) -> str:
     """The SHA-256 of a snapshot in a regular file. Raises `ConfigError` or `DiskLow`."""
-    from conclave.cluster.backups.snapshots.read import open_regular
+    from conclave.cluster.engine.snapshot_input import open_regular
 
     return open_regular(path).digest
 

@@ -28,9 +28,9 @@ from conclave.cluster.backups.histories.history import has_outlasted, ms_of
 from conclave.cluster.backups.histories.reader import NEAREST_WHOLE, Reader, facts_of
 from conclave.cluster.backups.label import SUFFIXES
 from conclave.cluster.backups.shortfall import known_shortfall
-from conclave.cluster.backups.snapshots.read import STATUS_OF_STDIN, check_checksum, opened, reading
 from conclave.cluster.directories.known_clusters import describe
 from conclave.cluster.directories.space import stopping_at_reserve
+from conclave.cluster.engine.snapshot_input import STATUS_OF_STDIN, check_checksum, opened, reading
 from conclave.cluster.host.refusal import FULL
 from conclave.cluster.methods.data import FromSource, OnState, RestoreSnapshot
 from conclave.cluster.model.backup import LATEST, BackupState, is_s3

@@ -212,7 +212,7 @@ def _seed_digest(config: ClusterConfig) -> str:
         BadRequest: the file is not a valid snapshot.
         DiskLow: it is compressed, and $TMPDIR has no room to unpack it.
     """
-    from conclave.cluster.backups.snapshots.read import check_checksum, open_regular
+    from conclave.cluster.engine.snapshot_input import check_checksum, open_regular
     from conclave.node.storage.snapshot_copy import Compressed, Encrypted, NoCopy
 
     path = config.seed_path

@@ -6,7 +6,6 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, NamedTuple
 
 from conclave.cluster.drivers.local.driver import LocalDriver
-from conclave.cluster.drivers.local.placement import NodePlacement
 from conclave.cluster.drivers.local.provisioner import NodeProvisioner
 from conclave.cluster.drivers.local.retirement import Retirement
 from conclave.cluster.engine.own import Engine, Fork
@@ -18,7 +17,7 @@ from conclave.cluster.members.driver import Driver
 from conclave.cluster.members.gate import Gate
 from conclave.cluster.operations.requests import Requests
 from conclave.cluster.settings.config import ClusterPaths
-from conclave.cluster.stores.placement import Placement
+from conclave.cluster.stores.placement import NodePlacement, Placement
 from conclave.cluster.supervisor.supervisor import Supervisor
 
 if TYPE_CHECKING:

@@ -7,6 +7,7 @@ binary, command, child_main         find an etcd, build its command line, and st
 etcd_log, etcd_crash, etcd_version  read its WAL, the cause of its crash, and its version
 observer, figures                   poll a real etcd, so that it reports like an own node
 comparer                            decides when the members of a real etcd are compared
+snapshot_input                      reads and checks the snapshot that a user names
 external/                           an etcd that conclave has not started
 target                              the engine for a drill on an external etcd
 target_access, member_network       its login and drill lock, and the cuts of its network

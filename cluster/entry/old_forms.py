@@ -11,10 +11,10 @@ from conclave.cluster.directories.old_forms import counts_a_node_twice, restore_
 from conclave.cluster.host.places import read_json
 from conclave.cluster.members.changes.change import Change, Changes
 from conclave.cluster.resources import aside
+from conclave.cluster.resources.scratch import Scratch, discard
 from conclave.cluster.settings import config as configuration
 from conclave.cluster.settings.config import ClusterPaths, Identity
 from conclave.cluster.stores import intent
-from conclave.cluster.stores.contents.scratch import Scratch, discard
 
 
 def convert_restore(paths: ClusterPaths) -> None:

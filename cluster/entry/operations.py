@@ -91,8 +91,8 @@ class Operations:
         self, params: RestoreSnapshot, stream: IO[bytes] | None = None
     ) -> RestoredSnapshot:
         """Replace the data of all nodes. `stream` has the snapshot instead of `params.path`."""
-        from conclave.cluster.backups.snapshots.read import restore_from_stdin
         from conclave.cluster.backups.state import Wanted, build
+        from conclave.cluster.engine.snapshot_input import restore_from_stdin
 
         began_s, cluster = time.monotonic(), self._find()
         from_stdin = restore_from_stdin(params)  # also refuses contradictory options
@@ -190,7 +190,7 @@ class Operations:
 
     def flush_changes(self, *, times: bool = False) -> None:
         """Have the recorded changes saved, before this process reads the backups. `times` is as in
-        `FlushChanges`."""
+        `FlushChanges`. `BackupSchedule.handle_flush` does that in the supervisor."""
         with suppress(ClusterError):  # a note in its data directory tells what they lack
             self._client.snapshot_flush(times=times)
 
@@ -280,8 +280,8 @@ def _of_copy(params: RestoreSnapshot, copy: str, name: str) -> RestoreSnapshot:
 @contextmanager
 def _shared_directory(data: Path) -> Iterator[Path]:
     """A temporary directory that this process and the supervisor of a data directory can use."""
+    from conclave.cluster.resources.scratch import Scratch, give_to_owner
     from conclave.cluster.settings.config import ClusterPaths
-    from conclave.cluster.stores.contents.scratch import Scratch, give_to_owner
 
     paths = ClusterPaths(data, Path())
     with Scratch(paths) as scratch:
@@ -294,8 +294,8 @@ def _copy_of_state(data: Path, build: Callable[[Path], State]) -> Iterator[tuple
     """A state from scheduled backups as a file. `build` gets a directory for its own files."""
     from conclave.cluster.backups.snapshots.files import writing
     from conclave.cluster.directories.space import check_room
+    from conclave.cluster.resources.scratch import give_to_owner
     from conclave.cluster.settings.config import ClusterPaths
-    from conclave.cluster.stores.contents.scratch import give_to_owner
 
     with _shared_directory(data) as directory:
         state, copy = build(directory), directory / "snapshot.db"
@@ -313,10 +313,10 @@ def _copy_of_file(data: Path, file: Path | IO[bytes], from_stdin: Hint) -> Itera
     Raises:
         ClusterError: it is not a snapshot, or there is no room for it.
     """
-    from conclave.cluster.backups.snapshots.read import name_of, opened, reading
     from conclave.cluster.directories.space import stopping_at_reserve
+    from conclave.cluster.engine.snapshot_input import name_of, opened, reading
+    from conclave.cluster.resources.scratch import disk_refusal, give_to_owner
     from conclave.cluster.settings.config import ClusterPaths
-    from conclave.cluster.stores.contents.scratch import disk_refusal, give_to_owner
     from conclave.node.storage.snapshot_copy import COPYING, NoCopy, unpack
 
     paths = ClusterPaths(data, Path())

@@ -28,8 +28,8 @@ from conclave.cluster.model.errors import ClusterError, Interrupted, NotRunning
 from conclave.cluster.model.hints import command
 from conclave.cluster.model.recovery import RECOVER_SCHEMA, Recovery, Replaced, has_done
 from conclave.cluster.operations.access import Access
+from conclave.cluster.resources.scratch import Scratch
 from conclave.cluster.stores import intent, jobs
-from conclave.cluster.stores.contents.scratch import Scratch
 from conclave.cluster.stores.contents.site import Site
 
 START_S: Final = 600.0

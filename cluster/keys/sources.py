@@ -15,7 +15,7 @@ from typing import Final, NamedTuple, TypeVar
 from google.protobuf.message import DecodeError
 
 from conclave import progress
-from conclave.cluster.backups.snapshots.read import Copy, check_checksum, open_snapshot, reading
+from conclave.cluster.engine.snapshot_input import Copy, check_checksum, open_snapshot, reading
 from conclave.cluster.keys.request import Request
 from conclave.cluster.keys.spool import RECORD_BYTES, Spool
 from conclave.cluster.model.errors import BadRequest, ClusterError, Conflict

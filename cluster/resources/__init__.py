@@ -6,4 +6,5 @@ node_config      the configuration of one node
 served_nodes     records which nodes have ever served
 restored_stores  records the stores that a restore has created
 aside            the data that was set aside, below `removed/`
+scratch          temporary directories on the disk of the data, below `saved/`
 """

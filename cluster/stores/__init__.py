@@ -15,37 +15,63 @@ jobs          the functions that a worker runs; the supervisor loads no database
 restore       checks a snapshot, and warns of the consequences of its restore
 prepare       builds the new stores
 intent        commits them, and moves them into their places
-replacement   takes the steps after the commit, which `next_step` chooses
-placement     the steps that each driver implements
+replacement   chooses and takes the steps after the commit
+placement     those steps for local nodes, and their interface for connected clusters
 alarms        lists and disarms alarms; `alarm_commands` has the handlers
 contents/     what the stores contain
 formats/      the stores of each engine
 
-The path of `conclave snapshot restore s3://...` on a running cluster, relative to `cluster/`:
+The path of `conclave snapshot restore s3://... --yes` on a running local cluster follows. The files
+are relative to `cluster/`. The command calls the management socket three times: for the status, a
+flush and the restore. Each call passes 4, management/http.py and daemon/api.py, and the last two
+also methods/dispatcher.py. See "The life of a command" in ARCHITECTURE.md.
+
+The caller builds the state as a file, because only it may have the credentials and the key:
 
  1. ../tools/cli/commands/snapshot.py   the options
- 2. ../tools/cli/backup/restore.py      gets the plan, asks, and has it applied
- 3. entry/operations.py                 has the state built, and copies it for the supervisor
- 4. backups/state.py                    builds the state
- 5. backups/archive.py                  lists and reads the backups
- 6. backups/destination/interface.py    chooses S3
- 7. backups/destination/s3.py           downloads
- 8. backups/histories/reader.py         chooses again if a file is damaged
- 9. backups/histories/survey.py         groups the files into histories
-10. backups/histories/choice.py         chooses the exact state, or refuses
-11. backups/changes/replay.py           applies the recorded changes to the snapshot
-12. client/client.py                    sends `RestoreSnapshot` with the path of the copy
-13. management/http.py                  receives it
-14. methods/dispatcher.py               checks it
-15. stores/commands.py                  the handler: build, commit, complete
-16. operations/worker.py                runs the job in a child
-17. stores/jobs.py                      loads the job
-18. stores/restore.py                   checks the copy and the consequences
-19. stores/contents/survey.py           reads the state of the old stores
-20. stores/prepare.py                   chooses the revision and the IDs
-21. stores/formats/own.py, or etcd.py   writes the new stores
-22. stores/replacement.py               commits, and takes the steps
-23. stores/intent.py                    the renames
-24. stores/next_step.py                 chooses each step
-25. drivers/local/placement.py          stops the nodes, has the stores moved, and starts the nodes
+ 2. ../tools/cli/backup/restore.py      neither plans nor asks in this case; prints the result
+ 3. entry/operations.py                 `restore_snapshot` orders 4 to 13, then sends the restore
+ 4. client/client.py                    gets the status, and sends `snapshot.flush`
+ 5. backups/schedule/schedule.py        the first flush, in the supervisor
+ 6. backups/state.py                    `build`; first asks 7 and 8 whether the URL is one file
+ 7. backups/destination/interface.py    chooses S3
+ 8. backups/destination/s3.py           lists and downloads
+ 9. backups/archive.py                  reads the labels, the snapshot and the changes
+10. backups/histories/reader.py         calls 11 to 13, and chooses again if a file is damaged
+11. backups/histories/survey.py         groups the files into histories
+12. backups/histories/choice.py         chooses the exact state, or refuses
+13. backups/changes/replay.py           applies the recorded changes to the snapshot
+
+The supervisor receives `RestoreSnapshot` with the path of that file:
+
+14. stores/commands.py                  the handler: flush again, build, commit, complete
+15. stores/replacement.py               `alone` now; `commit` and `complete` after 23
+16. operations/turns.py                 waits for earlier operations
+17. operations/worker.py                runs `build_restore` in a child
+
+That child builds the new stores:
+
+18. stores/jobs.py                      loads the job
+19. stores/contents/site.py             reads the settings, and chooses the engine's format
+20. stores/restore.py                   checks the file and the consequences
+21. stores/contents/survey.py           reads the state of the old stores
+22. stores/prepare.py                   chooses the revision; after 23, has 24 write the intent
+23. stores/formats/own.py, or etcd.py   writes the new stores, with their IDs
+
+The supervisor commits them, and takes the steps of 15:
+
+24. stores/intent.py                    the renames: the commit, and later the move of each store
+25. stores/placement.py                 stops the nodes, has 24 move the stores, starts the nodes
+                                        (its steps before the commit do nothing for local nodes)
+
+From `Supervisor.start` on, it is the start of any node. The list leaves out what a name explains
+at its call, such as resources/scratch.py (temporary directories), engine/snapshot_input.py (opens
+and checks the file) and stores/contents/rescue.py (copies a store that was deleted while in use).
+
+Three calls go back to an earlier directory:
+
+- 14 calls 5 for the second flush. The first puts the latest writes into the backups before they
+  are read. The second saves the writes since then, because the restore ends their history.
+- 16 calls `_restore_in_turn` of 14. The queue is generic, and runs the work that it was given.
+- 17 starts 18. The worker is generic too, and a corrupt file must not crash the supervisor.
 """

@@ -16,10 +16,10 @@ from conclave.cluster.members.commands import Commands
 from conclave.cluster.methods.data import Install, Recover, RestoreSnapshot
 from conclave.cluster.model.backup import RestoredSnapshot
 from conclave.cluster.model.errors import ClusterError
-from conclave.cluster.model.recovery import RECOVER_SCHEMA, Recovery, Replaced, has_done
+from conclave.cluster.model.recovery import RECOVER_SCHEMA, Bump, Recovery, Replaced, has_done
 from conclave.cluster.operations.worker import Worker
+from conclave.cluster.resources import scratch
 from conclave.cluster.stores import jobs
-from conclave.cluster.stores.contents import scratch
 from conclave.cluster.stores.replacement import Replacement
 
 
@@ -100,38 +100,44 @@ class RecoveryCommands:
             replacement.is_preparing = False
 
     async def _restore(self, params: RestoreSnapshot) -> RestoredSnapshot:
-        replacement, worker, clock = self._replacement, self._worker, self._supervisor.events.now_ms
-        began_ms, before, bump = clock(), replacement.last, params.bump
-        is_unfinished, placement = bool(replacement.unfinished()), replacement.placement
-
-        async def plan() -> RestoredSnapshot:
-            """No store is read while an earlier operation moves them."""
-            async with (
-                nullcontext() if replacement.intent else placement.readable(is_recovery=False)
-            ):
-                return await worker.run(jobs.plan_restore, params)
-
-        async def restore() -> RestoredSnapshot:
-            await self._backups.flush(times=True)  # this history may end here
-            if params.dry_run:
-                planned = await plan()
-                await placement.check_room(planned["bytes"])
-                return planned
-            await replacement.complete()
-            if is_unfinished and (earlier := replacement.last) and earlier is not before:
-                planned = await plan()
-                if has_done(earlier, planned["sha256"], bump):
-                    return {**planned, **earlier}
-            with scratch.Scratch(replacement.paths) as folder:
-                async with placement.readable(is_recovery=False):
-                    planned = await worker.run(jobs.build_restore, params, folder.path)
-                await placement.deliver(folder.path)
-                worker.check_not_interrupted()
-                replacement.commit(folder.path)
-            return {**planned, **await replacement.result()}
-
-        result = await replacement.alone("snapshot restore", restore)
+        replacement, clock = self._replacement, self._supervisor.events.now_ms
+        began_ms, was_unfinished = clock(), bool(replacement.unfinished())
+        bump = params.bump  # refuses contradictory options before the command waits
+        work = partial(
+            self._restore_in_turn, params, bump, replacement.last, was_unfinished=was_unfinished
+        )
+        result = await replacement.alone("snapshot restore", work)
         return {**result, "ms": round(clock() - began_ms, 3)}
+
+    async def _restore_in_turn(
+        self, params: RestoreSnapshot, bump: Bump, before: Replaced | None, *, was_unfinished: bool
+    ) -> RestoredSnapshot:
+        """`before` is the latest result when the command arrived. `was_unfinished` tells whether
+        another replacement was unfinished then."""
+        replacement, placement = self._replacement, self._replacement.placement
+        await self._backups.flush(times=True)  # this history may end here
+        if params.dry_run:
+            planned = await self._plan_restore(params)
+            await placement.check_room(planned["bytes"])
+            return planned
+        await replacement.complete()
+        if was_unfinished and (earlier := replacement.last) and earlier is not before:
+            planned = await self._plan_restore(params)
+            if has_done(earlier, planned["sha256"], bump):
+                return {**planned, **earlier}
+        with scratch.Scratch(replacement.paths) as folder:
+            async with placement.readable(is_recovery=False):
+                planned = await self._worker.run(jobs.build_restore, params, folder.path)
+            await placement.deliver(folder.path)
+            self._worker.check_not_interrupted()
+            replacement.commit(folder.path)
+        return {**planned, **await replacement.result()}
+
+    async def _plan_restore(self, params: RestoreSnapshot) -> RestoredSnapshot:
+        """No store is read while an earlier operation moves them."""
+        replacement, placement = self._replacement, self._replacement.placement
+        async with nullcontext() if replacement.intent else placement.readable(is_recovery=False):
+            return await self._worker.run(jobs.plan_restore, params)
 
     async def _install(self, _: Install) -> Replaced:
         return await self._replacement.alone("snapshot restore", self._replacement.result)

@@ -31,11 +31,11 @@ from conclave.cluster.model.hints import again, separated
 from conclave.cluster.model.recovery import Replaced
 from conclave.cluster.resources import aside, restored_stores
 from conclave.cluster.resources.aside import OLD_FILES, check_movable
+from conclave.cluster.resources.scratch import discard
 from conclave.cluster.settings import config as configuration
 from conclave.cluster.settings.config import ClusterPaths, Identity
 from conclave.cluster.stores.contents import revisions
 from conclave.cluster.stores.contents.last_restore import note_restore
-from conclave.cluster.stores.contents.scratch import discard
 from conclave.cluster.times import record_file
 from conclave.store.directory import DataDirectory
 from conclave.store.errors import DirectoryHeld

@@ -22,10 +22,10 @@ from conclave.cluster.model.errors import ClusterError, Conflict
 from conclave.cluster.model.hints import command, then
 from conclave.cluster.model.recovery import Bump, OperationName, RecoveryPlan, Replaced, check_plan
 from conclave.cluster.resources import aside
+from conclave.cluster.resources.scratch import Scratch
 from conclave.cluster.settings.config import Identity
 from conclave.cluster.stores import intent
 from conclave.cluster.stores.contents.revisions import bumped, highest_seen
-from conclave.cluster.stores.contents.scratch import Scratch
 from conclave.cluster.stores.contents.site import Site
 from conclave.cluster.stores.contents.survey import (
     Source,

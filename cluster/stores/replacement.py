@@ -1,5 +1,10 @@
 """Completes a committed replacement of all stores, and restarts the nodes with them.
 
+    STOP ─► MOVE ─► START ─► WAIT ─► FINISH or FAIL
+
+`next_step` chooses each step from the actual state. No progress is stored, so the operation can
+continue after an interruption at any point.
+
 A recovery, a restore, a saved state and a first start from a snapshot all end here.
 `cluster.stores` describes the protocol. No node can start while a store is moved.
 The callers have their turn (`cluster.operations.turns`).
@@ -10,6 +15,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Iterable
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from enum import Enum, auto
 from pathlib import Path
 from typing import Final, TypeVar
 
@@ -25,13 +31,12 @@ from conclave.cluster.model.recovery import Replaced
 from conclave.cluster.model.state import State
 from conclave.cluster.operations.reconciliation import Unfinished
 from conclave.cluster.operations.turns import Turns
+from conclave.cluster.resources import scratch
 from conclave.cluster.services.service import Service
 from conclave.cluster.settings.config import ClusterPaths
 from conclave.cluster.stores import intent
-from conclave.cluster.stores.contents import scratch
 from conclave.cluster.stores.intent import Intent
-from conclave.cluster.stores.next_step import Step, next_step
-from conclave.cluster.stores.placement import Placement
+from conclave.cluster.stores.placement import Actual, Placement
 from conclave.cluster.supervisor.health import obstacles
 from conclave.progress import report
 
@@ -40,6 +45,29 @@ HEALTHY_MS: Final = 5_000
 SERVICE_MS: Final = 120_000
 """Time for a restarted service to become ready."""
 T = TypeVar("T")
+
+
+class Step(Enum):
+    STOP = auto()
+    """Kill all nodes, and prevent their start."""
+    MOVE = auto()
+    """Set the old stores aside, and move the new ones into their places."""
+    START = auto()
+    """Record the new IDs, and start the nodes with them."""
+    WAIT = auto()
+    FINISH = auto()
+    FAIL = auto()
+
+
+def next_step(actual: Actual) -> Step:
+    """The step that brings the cluster closer to serving its new data. Pure."""
+    if not actual.is_adopted:
+        if not actual.is_held:
+            return Step.STOP
+        return Step.START if actual.is_moved else Step.MOVE
+    if actual.is_hopeless:
+        return Step.FINISH if actual.is_ready else Step.FAIL
+    return Step.FINISH if actual.is_ready and not actual.is_starting else Step.WAIT
 
 
 @dataclass(slots=True)
@@ -59,6 +87,7 @@ class Replacement:
         self._commands = commands
         self._supervisor = commands.supervisor
         self.placement = placement
+        """A `NodePlacement`, unless the cluster is connected."""
         self._turns = turns
         self.paths = paths
         self.intent = intent.pending(paths)

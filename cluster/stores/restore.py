@@ -13,7 +13,11 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
-from conclave.cluster.backups.snapshots.read import (
+from conclave.cluster.backups.state import State, Wanted, build
+from conclave.cluster.client.etcd_access import connect
+from conclave.cluster.directories.missing import unused_name
+from conclave.cluster.directories.space import check_room, stopping_at_reserve
+from conclave.cluster.engine.snapshot_input import (
     Copy,
     Input,
     check_checksum,
@@ -21,10 +25,6 @@ from conclave.cluster.backups.snapshots.read import (
     reading,
     restore_from_stdin,
 )
-from conclave.cluster.backups.state import State, Wanted, build
-from conclave.cluster.client.etcd_access import connect
-from conclave.cluster.directories.missing import unused_name
-from conclave.cluster.directories.space import check_room, stopping_at_reserve
 from conclave.cluster.methods.data import RestoreSnapshot
 from conclave.cluster.model.backup import BackupState, RestoredSnapshot, Seeded
 from conclave.cluster.model.errors import (
@@ -35,10 +35,10 @@ from conclave.cluster.model.errors import (
     StartFailed,
 )
 from conclave.cluster.model.hints import FREE_SPACE, LARGER_QUOTA, Hint, again, command
+from conclave.cluster.resources.scratch import disk_refusal
 from conclave.cluster.settings.config import ClusterConfig
 from conclave.cluster.stores import intent
 from conclave.cluster.stores.contents.last_restore import note_restore
-from conclave.cluster.stores.contents.scratch import disk_refusal
 from conclave.cluster.stores.contents.site import Site
 from conclave.cluster.stores.contents.survey import Source, source_in, survey
 from conclave.cluster.stores.contents.survivor import Survey, choose

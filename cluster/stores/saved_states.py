@@ -36,9 +36,9 @@ from conclave.cluster.model.names import NAME
 from conclave.cluster.model.state import State
 from conclave.cluster.operations.requests import Requests
 from conclave.cluster.resources.aside import sync_tree
+from conclave.cluster.resources.scratch import Scratch
 from conclave.cluster.stores import intent
 from conclave.cluster.stores.contents import revisions
-from conclave.cluster.stores.contents.scratch import Scratch
 from conclave.cluster.stores.replacement import Replacement
 from conclave.progress import report
 from conclave.store.errors import StoreError

@@ -11,10 +11,10 @@ import os
 from conclave.cluster.host.event import EventLog
 from conclave.cluster.host.refusal import usable
 from conclave.cluster.operations.worker import Worker
+from conclave.cluster.resources.scratch import Scratch
 from conclave.cluster.resources.served_nodes import read_served
 from conclave.cluster.settings.config import ClusterConfig
 from conclave.cluster.stores import jobs
-from conclave.cluster.stores.contents.scratch import Scratch
 from conclave.cluster.stores.replacement import Replacement
 from conclave.progress import report
 from conclave.store.directory import DataDirectory

@@ -5,6 +5,7 @@ from __future__ import annotations
 from functools import cached_property
 from typing import IO, Any, Final
 
+from conclave.cluster.engine.snapshot_input import IDENTITY_HINT
 from conclave.cluster.model.backup import recipients_in
 from conclave.cluster.model.errors import BadRequest
 from conclave.cluster.settings.backups import age_library
@@ -12,7 +13,6 @@ from conclave.node.errors import ConfigError
 from conclave.transport.text_file import BadText, read_text
 
 SUFFIX: Final = ".age"
-IDENTITY_HINT: Final = "add --identity FILE, with the private key that age-keygen has written"
 
 
 class NoKey(BadRequest):

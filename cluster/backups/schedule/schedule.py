@@ -19,6 +19,7 @@ from conclave.cluster.backups.schedule.change_recording import ChangeRecording
 from conclave.cluster.backups.schedule.verifier import BackupVerifier
 from conclave.cluster.host import boot_clock
 from conclave.cluster.host.deadline import Deadline
+from conclave.cluster.methods.data import FlushChanges, Flushed
 from conclave.cluster.model.document import BackupsDocument
 from conclave.cluster.model.errors import ClusterError, WaitTimeout
 from conclave.cluster.model.hints import AS_ROOT, Command, Hint, again, command, then
@@ -173,6 +174,10 @@ class BackupSchedule:
             "failures": self._failures,
             "overdue": is_late or self._times.is_overdue(now_s, config.backup_every_ms / 1e3),
         }
+
+    async def handle_flush(self, params: FlushChanges) -> Flushed:
+        """The handler of `snapshot.flush`."""
+        return {"saved": await self.flush(times=params.times)}
 
     async def flush(self, *, times: bool = False) -> bool:
         """Save the changes now, and return whether the backups have all acknowledged writes. If

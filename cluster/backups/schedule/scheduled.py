@@ -51,10 +51,10 @@ from conclave.cluster.host.refusal import FULL
 from conclave.cluster.model.backup import ListedSnapshot, is_s3
 from conclave.cluster.model.errors import Degraded
 from conclave.cluster.model.hints import command
+from conclave.cluster.resources.scratch import Scratch
 from conclave.cluster.settings.backups import check_outside
 from conclave.cluster.settings.config import ClusterPaths
 from conclave.cluster.stores.contents.last_restore import forget_restore, last_restore
-from conclave.cluster.stores.contents.scratch import Scratch
 from conclave.node.errors import ConfigError
 from conclave.node.storage.snapshot_file import SnapshotFile, Summary
 

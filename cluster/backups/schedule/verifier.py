@@ -16,8 +16,8 @@ from conclave.cluster.model.errors import ClusterError
 from conclave.cluster.model.hints import Hint
 from conclave.cluster.operations.turns import Turns
 from conclave.cluster.operations.worker import Worker
+from conclave.cluster.resources.scratch import Scratch
 from conclave.cluster.settings.config import ClusterPaths
-from conclave.cluster.stores.contents.scratch import Scratch
 from conclave.cluster.supervisor.supervisor import Supervisor
 
 EVERY_S: Final = 86_400.0

@@ -35,8 +35,8 @@ from conclave.cluster.backups.snapshots.compression import (
     sha256_of,
 )
 from conclave.cluster.backups.snapshots.newest import Newest
-from conclave.cluster.backups.snapshots.read import facts, open_snapshot
 from conclave.cluster.directories.space import DiskLow, check_room, stopping_at_reserve
+from conclave.cluster.engine.snapshot_input import facts, open_snapshot
 from conclave.cluster.model.backup import BackupState, SavedSnapshot
 from conclave.cluster.model.errors import ClusterError
 from conclave.cluster.model.hints import Hint, again

@@ -3,5 +3,4 @@
 driver        inspects a node for the gate
 provisioner   gives a new node its port and its directory, for `add` and `replace`
 retirement    releases those of a removed node
-placement     the steps of `recover` and `snapshot restore`
 """

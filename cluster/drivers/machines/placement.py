@@ -37,8 +37,7 @@ from conclave.cluster.settings.config import ClusterPaths, Identity
 from conclave.cluster.stores import intent
 from conclave.cluster.stores.formats.etcd import DATABASE
 from conclave.cluster.stores.intent import Intent
-from conclave.cluster.stores.next_step import Actual
-from conclave.cluster.stores.placement import Placement
+from conclave.cluster.stores.placement import Actual, Placement
 from conclave.cluster.supervisor.supervisor import Supervisor
 
 T = TypeVar("T")

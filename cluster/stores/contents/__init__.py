@@ -6,6 +6,5 @@ agreement     finds the stores that differ from the others. Pure
 survivor      decides whether a recovery is needed, and whose data it keeps. Pure
 revisions     the revision at which new stores continue
 rescue        copies a store that was deleted under its running node
-scratch       temporary directories on the disk of the data
 last_restore  the source of the data, until it has a backup
 """

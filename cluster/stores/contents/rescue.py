@@ -16,8 +16,8 @@ from typing import Final
 from conclave.cluster.host.ownership import inner_folder
 from conclave.cluster.resources import aside
 from conclave.cluster.resources.aside import RESCUED
+from conclave.cluster.resources.scratch import Scratch
 from conclave.cluster.settings.config import ClusterPaths
-from conclave.cluster.stores.contents.scratch import Scratch
 
 DELETED: Final = " (deleted)"
 MAIN_FILES: Final = ("MANIFEST-*", "member/snap/db", "member/wal/*.wal")

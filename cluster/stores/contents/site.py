@@ -16,9 +16,9 @@ from conclave.cluster.model.errors import BadRequest, Conflict
 from conclave.cluster.model.hints import command
 from conclave.cluster.model.names import node_number
 from conclave.cluster.resources.ports import recall
+from conclave.cluster.resources.scratch import disk_refusal
 from conclave.cluster.settings.config import ClusterPaths, load
 from conclave.cluster.stores.contents.readings import Readings
-from conclave.cluster.stores.contents.scratch import disk_refusal
 from conclave.cluster.stores.formats.interface import Changing, Stores
 from conclave.node.client.etcd_client import EtcdClient
 from conclave.node.errors import ConfigError

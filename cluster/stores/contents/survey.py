@@ -20,10 +20,10 @@ from conclave.cluster.model.state import State
 from conclave.cluster.resources import aside
 from conclave.cluster.resources.aside import RESCUED, taken_disks
 from conclave.cluster.resources.restored_stores import expected_uuid
+from conclave.cluster.resources.scratch import Scratch
 from conclave.cluster.resources.served_nodes import read_served
 from conclave.cluster.stores.contents.agreement import compared
 from conclave.cluster.stores.contents.rescue import endangered_files
-from conclave.cluster.stores.contents.scratch import Scratch
 from conclave.cluster.stores.contents.site import Site
 from conclave.cluster.stores.contents.survivor import READABLE, NodeFacts, Survey, choose, doubt
 from conclave.cluster.stores.formats.interface import OF_THE_HOST, Changing, Contents

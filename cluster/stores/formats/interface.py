@@ -69,7 +69,10 @@ class Changing(Exception):
 
 
 class Stores(Protocol):
-    """The stores of one engine. `scratch` is an empty directory, which the caller deletes."""
+    """The stores of one engine: `own.OwnStores` or `etcd.EtcdStores`.
+
+    `scratch` is an empty directory, which the caller deletes.
+    """
 
     empty_bytes: int
     """The disk space of a store without data."""

@@ -11,7 +11,7 @@ CALLERS = {
     "members/gate.py": "the gate",
     "drivers/supervised.py": "a driver",
     "drivers/machines/driver.py": "a driver",
-    "drivers/local/placement.py": "all stores are replaced, and each process checks its own",
+    "stores/placement.py": "all stores are replaced, and each process checks its own",
     "daemon/startup.py": "`up`; each process checks its store",
     "daemon/shutdown.py": "`down`",
 }

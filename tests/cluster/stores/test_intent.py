@@ -14,9 +14,9 @@ from conclave.cluster.entry.old_forms import convert_restore
 from conclave.cluster.model.errors import Conflict
 from conclave.cluster.model.recovery import Replaced
 from conclave.cluster.resources import aside
+from conclave.cluster.resources.scratch import Scratch, sweep
 from conclave.cluster.settings.config import ClusterConfig, ClusterPaths, Identity, load, save
 from conclave.cluster.stores import intent
-from conclave.cluster.stores.contents.scratch import Scratch, sweep
 
 NAMES = ("n1", "n2")
 OLD, NEW = Identity.draw(NAMES), Identity.draw(NAMES)

@@ -2,7 +2,8 @@
 
 import pytest
 
-from conclave.cluster.stores.next_step import Actual, Step, next_step
+from conclave.cluster.stores.placement import Actual
+from conclave.cluster.stores.replacement import Step, next_step
 
 TABLE = {
     "the old nodes still serve": ("ready", Step.STOP),

@@ -1,8 +1,8 @@
 """A recovery needs no more disk space than the restore of the survivor's snapshot."""
 
+from conclave.cluster.resources.scratch import Scratch
 from conclave.cluster.settings.config import ClusterConfig, save
 from conclave.cluster.stores import intent
-from conclave.cluster.stores.contents.scratch import Scratch
 from conclave.cluster.stores.contents.site import Site
 from conclave.cluster.stores.prepare import prepare_recovery
 from conclave.node.machine.envelope import RequestKind

@@ -1,4 +1,7 @@
-"""`conclave snapshot restore`: gets the plan, asks, and has it applied."""
+"""`conclave snapshot restore`: gets the plan, asks, and has it applied.
+
+With `--yes`, a local cluster needs neither the plan nor the question.
+"""
 
 from __future__ import annotations
 
@@ -53,10 +56,12 @@ def restore_snapshot(session: Session, file: str, given: Mapping[str, Any]) -> N
             raise _no_cluster(client.name, params) from error
         return _as_typed(done, file)
 
-    resumed = resumed_result(session, client, params.dry_run, given["yes"])
+    is_connected, resumed = needs_plan(client), None
+    if is_connected:
+        resumed = resumed_result(session, client, params.dry_run, given["yes"])
     with Operations(client, conclave_command()) as operations:
         result = None
-        if params.dry_run or not given["yes"] or needs_plan(client):
+        if params.dry_run or not given["yes"] or is_connected:
             plan = run(replace(params, dry_run=True), "reading the snapshot")
             session.warn(warned := plan["warnings"])
             contents = contents_text(plan["revision"], plan["keys"], plan["bytes"])

@@ -1,4 +1,4 @@
-"""Reads and checks the snapshot that a user names."""
+"""Reads and checks the snapshot that a user names. Both engines have etcd's format for it."""
 
 from __future__ import annotations
 
@@ -10,7 +10,6 @@ from pathlib import Path
 from shlex import quote
 from typing import IO, Final, NamedTuple
 
-from conclave.cluster.backups.destination.encryption import IDENTITY_HINT
 from conclave.cluster.directories.space import stopping_at_reserve
 from conclave.cluster.methods.data import RestoreSnapshot
 from conclave.cluster.model.backup import SnapshotFacts, SnapshotStatus
@@ -26,6 +25,7 @@ WRITER_S: Final = 3.0
 NO_CHECKSUM: Final = (
     "the file has no checksum, like a copy of etcd's database, so its values cannot be verified"
 )
+IDENTITY_HINT: Final = "add --identity FILE, with the private key that age-keygen has written"
 STATUS_OF_STDIN: Final = command("snapshot.status", "-")
 
 
