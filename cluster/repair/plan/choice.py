@@ -4,8 +4,11 @@
     its store is lost, corrupt or different  replace, if the others are a quorum and agree
     a CORRUPT alarm has outlived its member  disarm
     the database is full, or nearly          compact, defrag or disarm: the least that is enough
+    the present keys fill it                 enlarge: a person raises the quota, or deletes keys
     the leader is slow                       transfer
-    the history has changed                  a person restores a backup, or accepts the loss
+    too few voters have data for a quorum    recover: a person gives up the writes of the others
+    no majority shows which data is right    examine: a person starts members, or restores a backup
+    the history has changed                  examine: a person restores a backup, or accepts that
 
 A step that would risk the quorum or a write, or that the evidence does not decide, has an
 `obstacle`, as in the JSON of `repair`. It is named, but conclave does not perform it. Each function
@@ -34,6 +37,8 @@ NOT_SERVING: Final = "the cluster does not serve"
 UNACCEPTED: Final = "a possible loss of data is not accepted yet"
 NO_SUCCESSOR: Final = "no healthy follower is seen to do better"
 GIVES_UP_WRITES: Final = "only a person may give up writes"
+DISPUTED_HISTORY: Final = "the members differ, and a compaction would discard the evidence"
+ARBITRATION: Final = "start the missing members, or restore a backup from before the difference"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -66,9 +71,11 @@ def next_steps(now: Situation) -> list[Step]:
     steps += [_replacement(each, now) for each in now.members if _needs_new_store(each, now)]
     if _has_stale_corrupt_alarm(now):
         steps.append(_end_of_corrupt_alarm(now))
-    # Wrong data comes first: a compaction and a disarming would remove the evidence of it.
+    # The CORRUPT alarm comes first: a compaction would remove the evidence, and a disarming ends
+    # all alarms. For a dispute without that alarm, see `_for_space`.
     if now.space is not None and not now.has_corrupt_alarm:
         steps.append(_for_space(now.space, now))
+    # A single voter has no follower that could lead.
     if now.slow_leader is not None and len(now.voters) != 1:
         steps.append(_transfer(now))
     if now.dispute:
@@ -84,7 +91,8 @@ def _as_permitted(step: Step, now: Situation) -> Step:
     # The user has not allowed any change. A step for a person keeps its own reason.
     if not now.allows_maintenance and step.action not in FOR_A_PERSON:
         return replace(step, obstacle=OBSERVED)
-    # An unfinished operation may itself be waiting for that member, or for space.
+    # An unfinished operation may itself be waiting for that member, or for a write. Both NOSPACE
+    # and CORRUPT refuse writes, so this holds for each `disarm`.
     if step.action == "start" or step.action in OF_SPACE:
         return step
     # The other steps change the members or the leader, as that operation does.
@@ -168,8 +176,9 @@ def _why_not_replace(member: Member, now: Situation) -> str | None:
     if not _quorum_agrees(now):
         return "the other members are not confirmed to agree"
     refusal = _refusal_to_replace([member], now)
-    # Other lost members may be the cause. `replace` removes all of them before it adds one.
-    if refusal is not None and member.condition == "lost":
+    # A real etcd may refuse the new member because of other lost ones. `replace` then removes all
+    # of them before it adds one (`performer.batch_of`).
+    if refusal is not None and now.runs_etcd and member.condition == "lost":
         lost = [each for each in now.members if each.condition == "lost"]
         refusal = _refusal_to_replace([each for each in lost if _can_take_new_store(each)], now)
     if refusal is not None:
@@ -184,7 +193,8 @@ def _serving_voters(now: Situation) -> list[Member]:
 def _quorum_agrees(now: Situation) -> bool:
     if now.dispute:
         return False
-    # A hint needs no comparison. The survey makes one before a step is performed.
+    # Before a comparison, the step has no obstacle: `Survey.fresh` compares only for such a
+    # replacement. Only its steps are performed, and there `verified` is never None.
     if now.verified is None:
         return True
     confirmed = [each for each in _serving_voters(now) if each.name in now.verified]
@@ -215,14 +225,15 @@ def _has_stale_corrupt_alarm(now: Situation) -> bool:
     # The alarm may still be right.
     if now.dispute:
         return False
+    # A member that the alarm names has the condition `corrupt`, and so does not serve.
     return all(each.serves for each in now.members)
 
 
 def _end_of_corrupt_alarm(now: Situation) -> Step:
     step = Step(action="disarm", finding="the CORRUPT alarm is active, but names no present member")
-    verified = now.verified or frozenset()
-    # Without the alarm, a member with wrong data would serve it.
-    if any(each.name not in verified for each in now.members):
+    # Without the alarm, a member with wrong data would serve it. `Survey.fresh` compares for this
+    # step even if it has an obstacle, so it can have one until then.
+    if now.verified is None or any(each.name not in now.verified for each in now.members):
         return replace(step, obstacle="the members are not confirmed to agree")
     return step
 
@@ -236,12 +247,16 @@ def _for_space(space: Space, now: Situation) -> Step:
         return Step(action="disarm", finding=space.finding, obstacle=_why_not_disarm(now))
     if space.contents == "fragmentation":
         return Step(action="defrag", finding=space.finding, obstacle=_why_not_defragment(now))
-    return Step(
+    step = Step(
         action="compact",
         finding=space.finding,
         loses="the old revisions of all keys, so watchers that lag must list again",
         obstacle=_why_not_compact(space, now),
     )
+    # The snapshot before a compaction saves one member's history, and another's may be right.
+    if now.dispute:
+        return replace(step, obstacle=DISPUTED_HISTORY, advice=ARBITRATION)
+    return step
 
 
 def _why_not_disarm(now: Situation) -> str | None:
@@ -255,6 +270,7 @@ def _why_not_defragment(now: Situation) -> str | None:
     if not now.serves:
         return NOT_SERVING
     # A real etcd applies no write during its defragmentation, so the others must be a quorum.
+    # `defrag` asks the same rule. It exempts one or two voters, which can never spare a member.
     for member in _serving_voters(now):
         if may_leave([member.name], now.members, "restart") is not None:
             absent = [each.name for each in now.voters if not each.serves]
@@ -303,6 +319,7 @@ def _why_not_transfer(successor: str | None, now: Situation) -> str | None:
 
 
 def _voters_without_data(now: Situation) -> list[Member]:
+    """No start makes these vote in this cluster. A `corrupt` one has its log, and is not listed."""
     return [each for each in now.voters if each.condition in ("lost", "foreign")]
 
 
@@ -321,6 +338,7 @@ def _recovery(now: Situation) -> Step:
         finding="the quorum is lost: " + "; ".join(each.finding for each in lost),
         loses=f"the writes that reached only {listed([each.name for each in lost])}",
         obstacle=GIVES_UP_WRITES,
+        # Without the loss that a command has caused, a quorum might remain. So no alert is raised.
         is_intended=any(each.is_intended for each in lost),
     )
 
@@ -346,5 +364,5 @@ def _arbitration(now: Situation) -> Step:
         finding=now.dispute,
         loses="the writes since that backup",
         obstacle="no majority shows which data is right",
-        advice="start the missing members, or restore a backup from before the difference",
+        advice=ARBITRATION,
     )

@@ -91,6 +91,16 @@ def test_lost_member_waits_for_another_only_if_its_release_needs_that(release, s
     assert steps_of(etcd(release, "lost down healthy healthy healthy")) == f"start n2, {step}"
 
 
+@pytest.mark.parametrize("contents", ["history", "unknown"])
+def test_disputed_history_is_neither_compacted_nor_hinted_to_be(contents):
+    now = situation(dispute="they differ", runs_etcd=True, space=space(contents, has_alarm=True))
+
+    compaction, arbitration = next_steps(now)
+
+    assert steps_of(now) == "(compact), (examine)"
+    assert Hints(now, "prod").of(compaction) == Hints(now, "prod").of(arbitration)
+
+
 def test_step_that_the_gate_refuses_has_its_reason_and_its_hint():
     found = Inspection(store=Store(directory="/etcd", missing_mount="/etcd"))
     members = [Member(name="a", condition="down", inspection=found), *situation().members[1:]]
