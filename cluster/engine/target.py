@@ -56,9 +56,11 @@ from conclave.node.faults.schema import CLIENTS, LinkFault
 from conclave.transport.tls import ClientFiles
 
 SILENCE_S: Final = 3.0
-"""The observer reconnects to a member after this time without a response."""
+"""The observer reconnects to a member after this time without a response. A machine that has
+lost its power or its network does not close the connection."""
 RENEWAL_S: Final = 3.0
-"""The time between two renewals of the drill lock."""
+"""The time between two renewals of the drill lock. Its lease lasts ten times as long
+(`target_access.LOCK_S`), so several renewals may fail during a fault."""
 LOGIN_PAUSES_S: Final = (0.2, 0.2)
 """A drill times the return of a member, which has forgotten its token. So the pause stays short."""
 
@@ -70,7 +72,8 @@ class TargetMember(ExternalMember, frozen=True, kw_only=True):
     network: Outside | None = None
     """The commands that cut (`pause`) and restore (`resume`) its network; None = there are none."""
     database_bytes_max: int
-    """The drill ends when the database is larger. This limit is below etcd's quota."""
+    """The drill ends when the database is larger. It is the size before the drill, plus half of the
+    smallest room that a member had under its quota (`tools.drill.target.room`)."""
 
 
 class TargetCluster(ExternalCluster, frozen=True, kw_only=True):
@@ -95,6 +98,8 @@ class ObservedMember:
         self._node = node
         self._effect = effect
         self._has_start = False
+        self._signal_before_pause = 0
+        """`Node.signalled` at the last pause. The process may have survived an earlier signal."""
         self.session = session
         self.replaced = attendant.replaced
         self.danger: str | None = None
@@ -119,10 +124,21 @@ class ObservedMember:
         # The supervisor has not recorded the exit yet, but knows whether it has ordered one.
         return bool(node.expected_exit or node.signalled)
 
+    def paused(self) -> None:
+        """Note that the command `pause` has returned."""
+        self._signal_before_pause = self._node.signalled
+        self._effect.paused()
+
+    def _must_be_silent(self) -> bool:
+        if self._node.state is not State.PAUSED:
+            return False
+        # The attendant resumes a member for a `kill`, but its state stays `paused` until it exits.
+        return self._node.signalled == self._signal_before_pause
+
     def answered(self, seen: Observation) -> None:
         """Check a response for the effect of faults, and for a danger."""
         self.version = seen.version or None
-        if self._node.state is not State.PAUSED:  # so this response is not a failed pause
+        if not self._must_be_silent():  # so this response is not a failed pause
             self._effect.resumed()
         self._effect.answered(seen.commit, time.monotonic())
         self.danger = _danger_in(seen, self._member)
@@ -132,7 +148,7 @@ def _danger_in(seen: Observation, member: TargetMember) -> str | None:
     # Under an alarm, etcd refuses the writes of all its clients.
     if seen.alarm_names:
         return f"{member.name} reports the alarm {', '.join(seen.alarm_names)}"
-    # The drill's writes must end well before they raise NOSPACE.
+    # The drill's writes must end well before they raise NOSPACE. See `database_bytes_max`.
     if seen.database_bytes > member.database_bytes_max:
         used = "half of the space that was left under its quota"
         return f"the database of {member.name} has used {used}"
@@ -181,6 +197,8 @@ class TargetEngine(ExternalEngine[TargetCluster]):
         return Identity(self._cluster.cluster_id, rows)
 
     def process_of(self, name: str) -> Outside:
+        """The guard comes from the driver's inspection. An engine exists before its driver and may
+        not import it, so `drivers.machines.inspector.Inspectors` sets `guard_of`."""
         return msgspec.structs.replace(self._members[name].process, may_start=self.guard_of(name))
 
     def _network(self, name: str) -> OutsideOrder | None:
@@ -215,13 +233,11 @@ class TargetEngine(ExternalEngine[TargetCluster]):
             raise Unsafe(f"refusing to inject a fault: {reason}", hint=hint)
         quorum_loss = self._cluster.permission.quorum_loss
         check_hit(nodes, hit, self._networks.cut, time.monotonic_ns(), quorum_loss=quorum_loss)
-        for name in hit:  # a paused member is resumed for its end, so it may respond again
-            self._effects[name].resumed()
 
     def on_hit(self, node: Node) -> None:
         """From now on, a paused member has to be silent."""
         if node.state is State.PAUSED:
-            self._effects[node.name].paused()
+            self._observed[node.name].paused()
 
     def for_programs(self, status: StatusDocument) -> StatusDocument:
         """Add the members' releases, and the limits of the drill."""
@@ -263,6 +279,7 @@ class TargetEngine(ExternalEngine[TargetCluster]):
         # Each of two drills would count on the members that the other one takes down.
         if self._lock.rival:
             return f"another drill has taken over the target ({self._lock.rival})"
+        # Each member's last response counts, also while it is down: a fault ends no alarm.
         for member in self._observed.values():
             if member.danger:
                 return member.danger
@@ -298,6 +315,8 @@ class TargetEngine(ExternalEngine[TargetCluster]):
         Raises:
             BadRequest: a fault cuts a link without isolating a member at its end.
         """
+        # The wait covers only the cuts that are ordered by now. A later one may not be in force
+        # yet, and its own command notes it.
         ordered = self._networks.cut
         await self._networks.settled()
         for name in ordered:
@@ -310,6 +329,7 @@ class TargetEngine(ExternalEngine[TargetCluster]):
         """The child is the attendant. Note what is known about the member."""
         member = self._members[node.name]
         node.learner = member.learner
+        # The member's service manager may take this long, so the supervisor's start timeout grows.
         node.start_wait_ms = 1e3 * member.process.start_timeout_s
         return child
 
