@@ -8,7 +8,8 @@ Hashes cost each member a scan of its database, so they are rare:
     the same, if someone asks for the health              yes            2 scans
     one in which a voter's hash was missing or wrong      yes            twice the last pause
     any other with hashes                                 yes            5 minutes, and 1,000 scans
-    polls that suggest a conflict, or a known conflict    no             5 s
+    polls that suggest a conflict, a dispute, or a known  no             5 s
+      difference in something other than the hash
 
 A difference stays until a comparison shows that the member agrees, or it has left the cluster.
 """
@@ -41,9 +42,11 @@ SOON_FACTOR: Final = 20
 ASKED_FACTOR: Final = 2
 REGULAR_S: Final = 300.0
 REGULAR_FACTOR: Final = 1_000
-"""The pauses of the table above. A factor multiplies the duration of the last scan."""
+"""The pauses of the table above. A factor multiplies the duration of the last scan. A member
+applies no write during its scan, so the factors limit that to a part of its time: about 5 % while
+there is news, a third while callers keep asking for the health, and else 0.1 %."""
 REPEATS_MAX: Final = 8
-"""The pause doubles at most this often."""
+"""The pause doubles at most this often. It is then longer than the regular one, which applies."""
 SUSPICION_S: Final = 5.0
 HEALTH_WAIT_S: Final = 3.0
 """How long a question about the health waits for a comparison that is due."""
@@ -53,16 +56,21 @@ HEALTH_WAIT_S: Final = 3.0
 class Circumstances:
     """The facts whose change makes the last hashes obsolete."""
 
-    corrupt_alarms: frozenset[bool] = frozenset()
-    """Has True if a member reports a CORRUPT alarm, and False if a member reports none."""
+    has_alarmed_member: bool = False
+    """A member reports a CORRUPT alarm."""
+    has_unalarmed_member: bool = False
+    """A member reports none. Both are true while the members learn of a change."""
     processes: frozenset[tuple[int, object]] = frozenset()
     """The ID of each member, with the identity of its process."""
     responding: frozenset[Candidate] = frozenset()
 
     def has_news_since(self, earlier: Circumstances) -> bool:
         """Only additions count. A member that has gone changes no other member's data."""
-        # A CORRUPT alarm was raised or disarmed, so a member was found wrong or was repaired.
-        if not self.corrupt_alarms.issubset(earlier.corrupt_alarms):
+        # A CORRUPT alarm was raised, so a member was found wrong.
+        if self.has_alarmed_member and not earlier.has_alarmed_member:
+            return True
+        # It was disarmed, so that member may have been repaired.
+        if self.has_unalarmed_member and not earlier.has_unalarmed_member:
             return True
         # A member has restarted, perhaps with another data directory.
         if not self.processes.issubset(earlier.processes):
@@ -199,7 +207,8 @@ class Comparer:
         member_ids = {each.id for each in self._candidates()}
         if any(member not in member_ids for member in self._differing):
             return True
-        # The member is gone, so the etcd at its endpoint belongs to another cluster.
+        # On a connected cluster, a silent member keeps an endpoint if an etcd of another cluster
+        # responds there (`View._compared_at`). A comparison reports that member as `foreign`.
         absent = [node for node in self._supervisor.nodes if node.state is not State.RUNNING]
         if any(self._endpoint_of(node) for node in absent):
             return True
@@ -235,7 +244,8 @@ class Comparer:
             if totals and totals.process:
                 processes.append((node.member_id, totals.process))
         return Circumstances(
-            corrupt_alarms=frozenset(alarms),
+            has_alarmed_member=any(alarms),
+            has_unalarmed_member=not all(alarms),
             processes=frozenset(processes),
             responding=frozenset(each for each in self._candidates() if each.endpoint),
         )
@@ -246,6 +256,7 @@ class Comparer:
         if hashes:
             self._consume_news()
         candidates = self._candidates()
+        # `compare` leaves out a member that fails, so only a cancellation or a bug raises here.
         try:
             found = await compare(candidates, self._tls, self._login, hashes=hashes)
         finally:
