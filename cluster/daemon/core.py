@@ -12,7 +12,7 @@ from itertools import count
 from random import SystemRandom
 from typing import TYPE_CHECKING
 
-from conclave.cluster.drivers.local.retirement import Retirement
+from conclave.cluster.drivers.local.provisioner import Retirement
 from conclave.cluster.drivers.wiring import drive
 from conclave.cluster.engine.own import Engine
 from conclave.cluster.engine.registry import NodeRegistry

@@ -3,7 +3,6 @@
     local/       conclave's nodes and the etcds that the supervisor runs
     machines/    the members of a connected cluster, by the commands of its target file
     target       the members of a drill's target, by the same commands
-    supervised   what `local` and `target` share: their processes are in the supervisor's table
     last_seen    where each store was when its member last served
     wiring       chooses the driver of a cluster
 

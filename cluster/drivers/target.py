@@ -8,8 +8,8 @@ from __future__ import annotations
 
 import asyncio
 
+from conclave.cluster.drivers.local.driver import SupervisedDriver
 from conclave.cluster.drivers.machines.inspector import Inspectors
-from conclave.cluster.drivers.supervised import SupervisedDriver
 from conclave.cluster.engine.target import TargetEngine
 from conclave.cluster.members.rules.inspection import Inspection
 from conclave.cluster.model.hints import command

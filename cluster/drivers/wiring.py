@@ -6,12 +6,11 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, NamedTuple
 
 from conclave.cluster.drivers.local.driver import LocalDriver
-from conclave.cluster.drivers.local.provisioner import NodeProvisioner
-from conclave.cluster.drivers.local.retirement import Retirement
+from conclave.cluster.drivers.local.provisioner import NodeProvisioner, Retirement
 from conclave.cluster.engine.own import Engine, Fork
 from conclave.cluster.engine.registry import NodeRegistry
 from conclave.cluster.members.changes.commands import MemberCommands
-from conclave.cluster.members.changes.steps import Steps
+from conclave.cluster.members.changes.controller import Steps
 from conclave.cluster.members.commands import Commands
 from conclave.cluster.members.driver import Driver
 from conclave.cluster.members.gate import Gate

@@ -1,4 +1,9 @@
-"""What the gate needs of each kind of cluster. `cluster.drivers` has the implementations."""
+"""What the gate needs of each kind of cluster.
+
+drivers.local.driver.LocalDriver         the members that the supervisor runs
+drivers.machines.driver.MachineDriver    a connected cluster
+drivers.target.TargetDriver              a drill's target
+"""
 
 from __future__ import annotations
 

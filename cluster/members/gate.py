@@ -5,6 +5,10 @@
 The checks belong to the actions, so a caller cannot forget one. A caller with several steps asks
 for the same checks before its first step. Only a *fault* may break the quorum, and a fault on an
 external etcd must be one that can be undone.
+
+The `Driver` is `drivers.local.driver.LocalDriver` for the members that the supervisor runs,
+`drivers.machines.driver.MachineDriver` for a connected cluster, and `drivers.target.TargetDriver`
+for a drill's target.
 """
 
 from __future__ import annotations
@@ -43,6 +47,10 @@ class Gate:
     async def refresh(self) -> None:
         """Begin an operation: no other one may be moving the stores, and the health is current."""
         self._supervisor.check_stores_free()
+        await self.await_evidence()
+
+    async def await_evidence(self) -> None:
+        """Wait until the health has evidence from after this call."""
         await self._driver.refresh()
 
     def why_down(self, name: str) -> str | None:

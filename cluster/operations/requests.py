@@ -83,6 +83,50 @@ class Requests:
                 return found
         return ""
 
+    # The requests of a membership change. Each is repeated, and raises, as `ask` says.
+
+    async def learners(self, deadline: Deadline) -> dict[int, bool]:
+        """The leader's members by ID, and whether each is a learner."""
+        return await self.ask(lambda members, urls: members.learners(urls, CALL_S), deadline)
+
+    async def membership(
+        self, peer_url: str, deadline: Deadline, call_s: float
+    ) -> tuple[dict[int, bool], int]:
+        """The result of `learners`, and the ID of an unstarted member at this address, or 0."""
+        return await self.ask(
+            lambda members, urls: members.membership(urls, peer_url, call_s), deadline
+        )
+
+    async def commit_write(
+        self, deadline: Deadline, call_s: float, *, through: Node | None = None
+    ) -> None:
+        """Commit a write that changes no key. By default, it goes through the leader."""
+
+        def commit(members: Members, urls: list[str]) -> None:
+            members.commit_write(urls[0] if through is None else through.direct_endpoint, call_s)
+
+        await self.ask(commit, deadline)
+
+    async def remove(self, member_id: int, deadline: Deadline, *, avoid: Node | None) -> None:
+        """Remove a member. `avoid` is its node, which is asked last."""
+        await self.ask(
+            lambda members, urls: members.remove(urls, member_id, CALL_S), deadline, avoid=avoid
+        )
+
+    async def add_learner(self, peer_url: str, deadline: Deadline) -> int:
+        """Add a member without a vote; returns its ID."""
+        return await self.ask(
+            lambda members, urls: members.add_learner(urls, peer_url, CALL_S), deadline
+        )
+
+    async def promote(self, member_id: int, deadline: Deadline) -> None:
+        """Make a learner a voter. Raises `NotReady` if it has not caught up by the deadline."""
+        await self.ask(lambda members, urls: members.promote(urls, member_id, CALL_S), deadline)
+
+    async def check_login(self, login: tuple[str, str], deadline: Deadline) -> None:
+        """Check a user and a password, if authentication is enabled."""
+        await self.ask(lambda members, urls: members.check_login(urls, login, CALL_S), deadline)
+
     async def ask(
         self,
         request: Callable[[Members, list[str]], T],

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final, Literal
 
@@ -17,6 +17,7 @@ from conclave.cluster.methods.nodes import Defrag, Start, Transfer
 from conclave.cluster.model.errors import ClusterError, Interrupted, Stopping
 from conclave.cluster.model.hints import command
 from conclave.cluster.model.repair import PerformedStep
+from conclave.cluster.operations.turns import Turns
 from conclave.cluster.repair.plan.choice import Step
 from conclave.cluster.repair.plan.hints import Hints
 from conclave.cluster.repair.plan.situation import Situation
@@ -49,23 +50,28 @@ class Performer:
     """The steps of one cluster. A caller holds `lock` from its assessment to the end of its step.
 
     A start needs no lock, because the step that has it may be waiting for that member.
-
-    Args:
-        is_busy: whether a command or an operation is changing the cluster.
     """
 
     def __init__(
-        self, commands: Commands, backups: BackupSchedule, stops: Stops, is_busy: Callable[[], bool]
+        self, commands: Commands, backups: BackupSchedule, stops: Stops, turns: Turns
     ) -> None:
         self._supervisor = commands.supervisor
         self._engine = commands.engine
         self._dispatcher = commands.dispatcher
         self._backups = backups
         self._stops = stops
-        self.is_busy = is_busy
+        self._turns = turns
         self.lock = asyncio.Lock()
         self.starting: set[str] = set()
         """The members whose start is being performed."""
+
+    def has_command(self) -> bool:
+        """Whether a command is changing the cluster."""
+        return self._dispatcher.is_changing
+
+    def is_busy(self) -> bool:
+        """Whether a command or an operation is changing the cluster."""
+        return self.has_command() or not self._turns.is_idle
 
     def why_not_start(self, step: Step, now: Situation) -> str | None:
         """Why the member of a start is in the hands of another command; None = it is not."""

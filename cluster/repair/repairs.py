@@ -17,7 +17,7 @@ from conclave.cluster.directories.known_clusters import holder
 from conclave.cluster.host.reports import DRILLS, LOCK
 from conclave.cluster.management.diagnosis_commands import DiagnosisCommands
 from conclave.cluster.members.commands import Commands
-from conclave.cluster.methods.cluster import Health, PauseRepairs, Repair, ResumeRepairs
+from conclave.cluster.methods.cluster import PauseRepairs, Repair, ResumeRepairs
 from conclave.cluster.model.document import HealthWarning
 from conclave.cluster.model.errors import ClusterError, Conflict
 from conclave.cluster.model.hints import command
@@ -128,14 +128,13 @@ class Repairs:
             self._diagnosis,
             self._comparer,
             self._access,
-            lambda: self._commands.dispatcher.send(Health()),
         )
 
     @cached_property
     def _performer(self) -> Performer:
         from conclave.cluster.repair.performer import Performer
 
-        return Performer(self._commands, self._backups, self._stops, self._is_busy)
+        return Performer(self._commands, self._backups, self._stops, self._turns)
 
     @cached_property
     def _unattended(self) -> Unattended:
@@ -147,12 +146,8 @@ class Repairs:
             self._performer,
             self._paths,
             self._backups,
-            lambda: self._commands.dispatcher.is_changing,
             self._has_drill,
         )
-
-    def _is_busy(self) -> bool:
-        return self._commands.dispatcher.is_changing or not self._turns.is_idle
 
     async def _has_drill(self) -> bool:
         """A drill locks a file of its cluster. With a target file, it locks a key instead."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final
@@ -47,11 +47,7 @@ class Assessment:
 
 
 class Survey:
-    """The assessments of one cluster.
-
-    Args:
-        refresh: brings the health up to date, as the command `health` does.
-    """
+    """The assessments of one cluster."""
 
     def __init__(
         self,
@@ -61,7 +57,6 @@ class Survey:
         diagnosis: DiagnosisCommands,
         comparer: Comparer | None,
         access: Callable[[], Access],
-        refresh: Callable[[], Awaitable[object]],
     ) -> None:
         self._supervisor = supervisor
         self._engine = engine
@@ -69,7 +64,6 @@ class Survey:
         self._diagnosis = diagnosis
         self._comparer = comparer
         self._access = access
-        self._refresh = refresh
 
     def known(self) -> Assessment:
         """The steps that follow from what the supervisor already knows. It sends no request."""
@@ -99,6 +93,15 @@ class Survey:
         diagnosis = await self._diagnosis.live(DIAGNOSIS_S)
         return Assessment.of(self._situation(verified), diagnosis["causes"])
 
+    async def _refresh(self) -> None:
+        """Bring the health up to date, from the same sources as the command `health`."""
+        await self._gate.await_evidence()
+        if self._comparer is not None:
+            await self._comparer.refresh()
+        await self._gate.review()
+        await self._supervisor.health.measure_disks()
+        self._supervisor.health.look()  # records a change as an event
+
     def _situation(self, verified: frozenset[str]) -> Situation:
         return replace(self._supervisor.health.situation(), verified=verified)
 
@@ -121,7 +124,10 @@ class Survey:
         return self.known().situation.slow_leader is not None
 
     async def _inspect(self, name: str) -> None:
-        """Inspect the process and the store of a member that is not seen to run."""
+        """Inspect the process and the store of a member that is not seen to run.
+
+        The supervisor keeps the result. It can turn the condition `down` or `unseen` into `lost`.
+        """
         node = self._supervisor.nodes.get(name)
         if node is None:
             return

@@ -6,6 +6,12 @@ A *problem* is a member's trouble, a full database or a slow leader. Its wait be
 first seen, and begins again at twice the length after each attempt. Nothing is performed during a
 pause or a drill. While a command or a step is changing the cluster, only starts are performed, each
 in a task of its own.
+
+    state                  means                                          so
+    performer.lock         a repair runs: this loop's, or `repair`        only starts begin
+    _has_lock              that repair is this loop's                     the other waits go on
+    performer.is_busy()    a command or an operation changes the cluster  see `_must_wait`
+    _seeks_starts          a task without the lock assesses the cluster   no second one begins
 """
 
 from __future__ import annotations
@@ -39,10 +45,13 @@ from conclave.cluster.supervisor.supervisor import Supervisor
 from conclave.store.space import free_bytes
 
 TURN_S: Final = 1.0
+"""A turn sends no request, so it can be frequent."""
 WAIT_S: Final = 3.0
+"""A problem that ends sooner gets no step. docs/reference/repairs.md promises these three waits."""
 EXTERNAL_WAIT_S: Final = 20.0
-"""For a member of a connected cluster, which systemd or the kubelet may be restarting."""
+"""Before the start of a connected member, which systemd or the kubelet may be restarting."""
 SLOWNESS_WAIT_S: Final = 15.0
+"""Longer, because a slow leader still serves, and a transfer delays the clients too."""
 FLICKER_S: Final = 4.0
 """A slow leader that is not seen for less than this is still the same problem."""
 TRANSFER_PAUSE_S: Final = 300.0
@@ -89,8 +98,7 @@ class Unattended:
     """The automatic repairs of one cluster.
 
     Args:
-        has_command: whether a command is changing the cluster.
-        has_drill: whether a drill is using it.
+        has_drill: whether a drill holds its lock on the cluster (`Repairs._has_drill`).
     """
 
     def __init__(
@@ -100,7 +108,6 @@ class Unattended:
         performer: Performer,
         paths: ClusterPaths,
         backups: BackupSchedule,
-        has_command: Callable[[], bool],
         has_drill: Callable[[], Awaitable[bool]],
     ) -> None:
         self._supervisor = supervisor
@@ -109,7 +116,6 @@ class Unattended:
         self._data = paths.data
         self._path = paths.repairs
         self._backups = backups
-        self._has_command = has_command
         self._has_drill = has_drill
         self._ledger = Ledger.read(self._path)
         self._problems: dict[str, Problem] = {}
@@ -117,7 +123,7 @@ class Unattended:
         self._tasks: set[asyncio.Task[None]] = set()
         self._has_lock = False
         self._seeks_starts = False
-        """A task without the lock is assessing the cluster."""
+        """The table at the top explains these two."""
 
     # What a person sees and does.
 
@@ -226,7 +232,8 @@ class Unattended:
 
     async def _assess(self, may_perform: Callable[[Step], bool]) -> Assessment | None:
         """Collect fresh evidence; None = nothing may be performed now."""
-        # A drill breaks the cluster on purpose, and measures what follows.
+        # A drill breaks the cluster on purpose, and measures what follows. This check may send
+        # a request, so it comes first: the evidence must not age before the step.
         if await self._has_drill():
             return None
         found = await self._survey.fresh(may_perform)
@@ -313,7 +320,8 @@ class Unattended:
         # A member that is starting may be about to fail again.
         if key in starting or key in self._performer.starting:
             return True
-        # The step that is being performed may hide its problem for now.
+        # A running step may hide its problem: a replacement first removes the member. Its result
+        # is still to be noted, and it may fail. `performer.starting` covers the starts.
         if self._has_lock and problem.step.action != "start":
             return True
         # A slow leader does not show in every turn.
@@ -360,7 +368,7 @@ class Unattended:
         """Whether a command or an operation goes before a step that is not a start."""
         # The attempts of an unfinished operation may never end, and must not keep a database full.
         if step.action in OF_SPACE:
-            return self._has_command()
+            return self._performer.has_command()
         return self._performer.is_busy()
 
     def _is_due(self, problem: Problem) -> bool:
@@ -382,7 +390,8 @@ class Unattended:
         # Each attempt doubles it. At the limit, the ledger times the retries instead.
         if not self._is_at_limit(step):
             wait_s *= 2 ** self._ledger.count(step, time.time())
-        # The owner of an external member gets the first chance to start it.
+        # The owner of an external member gets the first chance to start it. Other steps do not
+        # wait for that, because no service manager replaces a store or frees space.
         if step.action == "start" and self._supervisor.config.capabilities.follows_members:
             return max(wait_s, EXTERNAL_WAIT_S)
         return wait_s
@@ -444,6 +453,7 @@ class Unattended:
         if now.serves:
             available.add("quorum")
         node = self._supervisor.nodes.get(name) if name else None
+        # The member's machine has responded to the last inspection, and no process is in the way.
         if node is not None and node.inspection is not None and node.inspection.has_no_process:
             available.add("machine")
         backups = self._backups.document()
@@ -526,8 +536,11 @@ def _pause_s_max(key: str, now: Situation) -> float:
 async def _surviving(work: Coroutine[None, None, None]) -> None:
     """An error in this code must not end the nodes."""
     try:
-        with suppress(ClusterError):
-            await work
+        await work
+    except ClusterError:
+        # An assessment has failed, or the cluster is stopping. A problem stays due, so a later
+        # turn tries again. A failed step does not raise: the performer records it as an event.
+        return
     except Exception:
         traceback.print_exc()
         await asyncio.sleep(FIRST_PAUSE_S)

@@ -66,7 +66,8 @@ class Hooks:
     without an engine, services or operations."""
 
     fork: Callable[[str], Awaitable[ForkedChild]]
-    """Fork the named node from the zygote. Raises `StartFailed` if the zygote failed."""
+    """Fork the named node from the zygote. Raises `StartFailed` if the zygote failed.
+    `daemon.core.Core._fork` provides it."""
     probe: Probe
     post_faults: Callable[[bytes], object] = lambda _: None
     check_supported: Callable[[InjectedFault], object] = lambda _: None
@@ -77,8 +78,10 @@ class Hooks:
     on_spawned: Callable[[Node], object] = lambda _: None
     """Called for each new process of a target's member."""
     on_removed: Callable[[Node], object] = lambda _: None
-    """Called when a node was removed from the cluster, by conclave or by etcdctl."""
+    """Called when a node was removed from the cluster, by conclave or by etcdctl.
+    `drivers.local.provisioner.Retirement.retire` provides it."""
     concerns: Callable[[], Concerns] = Concerns
+    """`daemon.handlers.Handlers.concerns` provides it. It only reads."""
     store_fault: Callable[[Node], str] = lambda _: ""
     """That of the engine."""
 

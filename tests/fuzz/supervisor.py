@@ -18,7 +18,7 @@ from functools import cache
 from random import Random
 from typing import Any
 
-from conclave.cluster.drivers.supervised import SupervisedDriver
+from conclave.cluster.drivers.local.driver import SupervisedDriver
 from conclave.cluster.engine.own import OwnEngine
 from conclave.cluster.host.event import EventLog, read_events
 from conclave.cluster.management import condition

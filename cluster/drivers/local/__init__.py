@@ -1,6 +1,5 @@
 """The driver for the members that the supervisor runs.
 
-driver        inspects a node for the gate
-provisioner   gives a new node its port and its directory, for `add` and `replace`
-retirement    releases those of a removed node
+driver        starts, stops and inspects a node for the gate
+provisioner   gives a new node its port and its directory, and releases those of a removed one
 """

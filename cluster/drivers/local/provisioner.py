@@ -1,17 +1,19 @@
-"""The `Provisioner` for the members that the supervisor runs."""
+"""The `Provisioner` for the members that the supervisor runs, and the end of removed ones."""
 
 from __future__ import annotations
 
+import asyncio
+import signal
 from dataclasses import replace
+from typing import Final
 
 from conclave.cluster.directories.space import check_room
-from conclave.cluster.drivers.local.retirement import Retirement
 from conclave.cluster.engine.registry import NodeRegistry
 from conclave.cluster.host.deadline import Deadline
+from conclave.cluster.members.changes.controller import STARTS_MAX, Provisioner
 from conclave.cluster.members.changes.next_step import Actual, Progress
-from conclave.cluster.members.changes.steps import STARTS_MAX, Provisioner
 from conclave.cluster.members.rules.inspection import Inspection
-from conclave.cluster.model.errors import ClusterError
+from conclave.cluster.model.errors import ClusterError, WaitTimeout
 from conclave.cluster.model.hints import command, either, then
 from conclave.cluster.model.state import DOWN, State
 from conclave.cluster.operations.requests import COMING
@@ -20,6 +22,54 @@ from conclave.cluster.supervisor.donor import choose_donor
 from conclave.cluster.supervisor.supervisor import Supervisor
 from conclave.cluster.supervisor.table import Node
 from conclave.store.space import size_of_tree
+
+LEAVE_MS: Final = 3_000
+"""Time for a removed node to notice and stop."""
+KILL_MS: Final = 5_000
+
+
+class Retirement:
+    """Stops the node of a removed member, and releases its resources.
+
+    Members report each removal (`Hooks.on_removed`), so this also follows `etcdctl member remove`.
+    """
+
+    def __init__(self, supervisor: Supervisor, registry: NodeRegistry) -> None:
+        self._supervisor = supervisor
+        self._registry = registry
+        self._leaving: dict[int, asyncio.Task[None]] = {}
+
+    def retire(self, node: Node) -> asyncio.Task[None]:
+        """Stop and unregister a removed node, once."""
+        node.leaving = True
+        task = self._leaving.get(node.member_id)
+        if task is None:
+            task = self._leaving[node.member_id] = asyncio.create_task(self._end_removed(node))
+        return task
+
+    async def _end_removed(self, node: Node) -> None:
+        supervisor = self._supervisor
+        if node.live:
+            node.expected_exit = "removed"
+            try:
+                await supervisor.until(
+                    lambda: not node.live, LEAVE_MS, f"waiting for {node.name} to exit"
+                )
+            except WaitTimeout:
+                node.send(signal.SIGKILL)
+                await supervisor.until(
+                    lambda: not node.live, KILL_MS, f"waiting for {node.name} to exit"
+                )
+        if node.state is State.BACKOFF:
+            node.cancel_timers()
+        if supervisor.nodes.get(node.name) is node:
+            supervisor.dismiss(node)
+            try:
+                self._registry.remove(node.name)
+            except OSError as error:
+                # A full disk must not end the cluster. The next `up` starts the node again, and
+                # then finds that its member was removed.
+                supervisor.events.append("roll.unwritten", node.name, reason=str(error))
 
 
 class NodeProvisioner(Provisioner):

@@ -25,8 +25,8 @@ from conclave.cluster.engine.external.engine import ConnectedEngine
 from conclave.cluster.engine.external.tracker import REFRESH_MS
 from conclave.cluster.engine.external.view import database_of
 from conclave.cluster.host.deadline import Deadline
+from conclave.cluster.members.changes.controller import STARTS_MAX, Provisioner, StoreUnusedError
 from conclave.cluster.members.changes.next_step import Actual, Progress
-from conclave.cluster.members.changes.steps import STARTS_MAX, Provisioner, StoreUnusedError
 from conclave.cluster.members.rules.inspection import Inspection
 from conclave.cluster.model.errors import ClusterError, StartFailed
 from conclave.cluster.model.hints import command, then

@@ -2,7 +2,6 @@
 
 commands     select the nodes, and check a change
 change       its intent, which is recorded before the first step
-controller   takes the steps of recorded changes, and sends their requests
+controller   takes the steps of recorded changes, with the gate and the driver's `Provisioner`
 next_step    chooses each step. Pure
-steps        the steps that start or stop a process, and the `Provisioner` of each driver
 """

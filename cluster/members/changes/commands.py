@@ -121,6 +121,7 @@ class MemberCommands:
             await self._controller.resume()
             return await handle(params, deadline)
 
+        # `Turns` runs the work in a task of its own, so that it goes on if the client leaves.
         with deadline.following():
             result = await self._turns.run(name, work, deadline)
         result["ms"] = round(self._supervisor.events.now_ms() - began_ms, 3)
@@ -265,10 +266,7 @@ class MemberCommands:
     async def _authenticate(self, params: api.Authenticate) -> Authenticated:
         login = params.user, params.password
         if self._supervisor.config.engine == "etcd":  # conclave's nodes know their supervisor
-            await self._requests.ask(
-                lambda members, endpoints: members.check_login(endpoints, login, CALL_S),
-                deadline_after(LOGIN_MS),
-            )
+            await self._requests.check_login(login, deadline_after(LOGIN_MS))
             self._requests.keep_login(login)
         return {
             "user": params.user,

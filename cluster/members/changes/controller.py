@@ -3,24 +3,27 @@
 `cluster.members.changes.next_step` chooses each step. A change that fails before it has had an
 effect is cancelled. Any other stays recorded, and is tried again until it is complete, also by the
 next supervisor.
+
+    Controller ─┬─► Requests                         remove, add, promote
+                └─► Steps ─┬─► Gate ──► Driver       start, stop
+                           └─► Provisioner           the rest, for one kind of cluster
+
+A provisioner never calls the gate. It tells `Steps` what its member needs.
 """
 
 from __future__ import annotations
 
-from contextlib import suppress
-from typing import Final
+from collections.abc import Awaitable
+from contextlib import AbstractContextManager, nullcontext, suppress
+from typing import Final, Protocol
 
 from conclave.cluster.host.deadline import Deadline
 from conclave.cluster.host.refusal import refusal
 from conclave.cluster.members.changes.change import Change, Changes
-from conclave.cluster.members.changes.next_step import (
-    Actual,
-    Step,
-    has_begun,
-    next_step,
-)
-from conclave.cluster.members.changes.steps import Steps
+from conclave.cluster.members.changes.next_step import Actual, Step, has_begun, next_step
 from conclave.cluster.members.commands import INTERRUPTED
+from conclave.cluster.members.gate import Gate
+from conclave.cluster.members.rules.inspection import Inspection
 from conclave.cluster.members.transfers import Transfers
 from conclave.cluster.model.document import Event
 from conclave.cluster.model.errors import ClusterError, NotReady, WaitTimeout
@@ -28,13 +31,7 @@ from conclave.cluster.model.hints import AS_ROOT, Hint, again, command, then
 from conclave.cluster.model.state import DOWN, State
 from conclave.cluster.operations.caller import caller_has_left
 from conclave.cluster.operations.reconciliation import Unfinished
-from conclave.cluster.operations.requests import (
-    CALL_S,
-    COMING,
-    Requests,
-    deadline_after,
-    left_ms,
-)
+from conclave.cluster.operations.requests import CALL_S, COMING, Requests, deadline_after, left_ms
 from conclave.cluster.settings.config import ClusterPaths
 from conclave.cluster.supervisor.catching_up import reporting
 from conclave.cluster.supervisor.status import recovery_hint
@@ -50,6 +47,138 @@ DOWN_MS: Final = 2_000
 """Time for the members to promote a node that is down, which they do if it had caught up."""
 APPLY_MS: Final = 5_000
 """Time for a promoted node to apply its promotion. Until then, it refuses writes."""
+STARTS_MAX: Final = 3
+"""A new etcd exits if it starts before its peers, as it may after `up`."""
+DONOR_S: Final = 2.0
+
+
+class StoreUnusedError(Exception):
+    """A new member runs without the store in this directory. It may be a cluster of its own."""
+
+    def __init__(self, directory: str) -> None:
+        super().__init__(directory)
+        self.directory = directory
+
+
+class Provisioner(Protocol):
+    """Gives a new member its address and its store, and follows it.
+
+    `drivers.local.provisioner.NodeProvisioner` does that for the members that the supervisor runs,
+    and `drivers.machines.provisioner.MachineProvisioner` for a connected cluster.
+
+    Each method concerns the node of a name, can be repeated, and may raise `ClusterError`.
+    """
+
+    needs_stop: bool
+    """The process of a removed member must be stopped. False = it exits by itself."""
+
+    def peer_url(self, name: str) -> str:
+        """The URL of its next member. Several are separated by commas."""
+
+    def can_inspect(self, name: str) -> bool:
+        """Whether it already has a place for a store, which the gate can inspect."""
+
+    def check_room(self, name: str, found: Inspection | None) -> None:
+        """Check that a new store fits. `found` is the gate's inspection, if `can_inspect`."""
+
+    def prepare(self, name: str) -> None:
+        """Reserve what its next member needs."""
+
+    async def observe(self, name: str, actual: Actual) -> Actual:
+        """Add its ID and its progress to a member list."""
+
+    async def retire(self, name: str) -> None:
+        """Release what its removed member has used."""
+
+    def admit(self, name: str, member_id: int) -> None:
+        """Called after a learner was added for it."""
+
+    def donor(self, name: str) -> Node | None:
+        """The node whose files that learner copies; None = it gets its data from the leader."""
+        return None
+
+    async def id_for_seed(self, name: str) -> int | None:
+        """The ID of that learner, if its place needs a store with this ID; None = it does not."""
+        return None
+
+    async def put_seed(self, name: str, member_id: int) -> None:
+        """Set the old store aside, and put that one into its place. No process uses either."""
+        return
+
+    def counting_failures(self, name: str) -> AbstractContextManager[None]:
+        """Surrounds each start and each wait. It turns `StoreUnusedError` into `StartFailed`."""
+        return nullcontext()
+
+    async def await_start(self, name: str, deadline: Deadline) -> None:
+        """Wait until `observe` can see the learner's process. May raise `StoreUnusedError`."""
+        return
+
+    async def catch_up(self, name: str, deadline: Deadline) -> None:
+        """Wait until the learner has data, or is down. May raise `StoreUnusedError`."""
+
+    def down_error(self, name: str) -> ClusterError:
+        """The error for a learner that keeps failing."""
+
+
+class Steps:
+    """The steps that start or stop a process. Each can be repeated, or raise `ClusterError`."""
+
+    def __init__(self, gate: Gate, provisioner: Provisioner, requests: Requests) -> None:
+        self._gate = gate
+        self.provisioner = provisioner
+        self._requests = requests
+
+    async def check(self, name: str) -> None:
+        """Check that a node can get a new store. Nothing is changed."""
+        found = None
+        if self.provisioner.can_inspect(name):
+            found = await self._gate.check_start(name, with_new_store=True)
+        self.provisioner.check_room(name, found)
+
+    async def retire(self, name: str) -> None:
+        """End the process of a removed member."""
+        if self.provisioner.needs_stop:
+            await self._gate.stop(name, 0)
+        await self.provisioner.retire(name)
+
+    async def start(self, name: str, deadline: Deadline) -> None:
+        """Start a learner without data."""
+        await self._prepare_donor(name, deadline)
+        await self._seed(name)
+        with self.provisioner.counting_failures(name):
+            await self._gate.start(name)
+            await self._stop_if_store_unused(name, self.provisioner.await_start(name, deadline))
+
+    async def catch_up(self, name: str, deadline: Deadline) -> None:
+        """Wait until a learner has data, or is down."""
+        with self.provisioner.counting_failures(name):
+            await self._stop_if_store_unused(name, self.provisioner.catch_up(name, deadline))
+
+    async def _prepare_donor(self, name: str, deadline: Deadline) -> None:
+        """A copy is usable only if the donor's files have the new member. The donor writes that
+        change with its next entry."""
+        donor = self.provisioner.donor(name)
+        if donor is None:
+            return
+        with suppress(ClusterError):  # the node then gets records
+            await self._requests.commit_write(deadline, DONOR_S, through=donor)
+
+    async def _seed(self, name: str) -> None:
+        member_id = await self.provisioner.id_for_seed(name)
+        if member_id is None:
+            return
+        found = await self._gate.check_start(name, with_new_store=True)
+        if found.is_running:  # its machine has restarted since `retire`
+            await self._gate.stop(name, 0)
+        await self.provisioner.put_seed(name, member_id)
+
+    async def _stop_if_store_unused(self, name: str, wait: Awaitable[None]) -> None:
+        """A member that may be a cluster of its own must not take any write."""
+        try:
+            await wait
+        except StoreUnusedError:
+            await self._gate.stop(name, 0)
+            raise
 
 
 class Controller:
@@ -96,9 +225,7 @@ class Controller:
 
     async def compare(self, deadline: Deadline) -> None:
         """Follow the changes that were made with etcdctl while no supervisor ran."""
-        members = await self._requests.ask(
-            lambda members, endpoints: members.learners(endpoints, CALL_S), deadline
-        )
+        members = await self._requests.learners(deadline)
         self._supervisor.nodes.take_members(members)
         for node in self._supervisor.nodes:
             if node.member_id not in members:
@@ -107,9 +234,7 @@ class Controller:
     async def observe(self, name: str, deadline: Deadline, call_s: float = CALL_S) -> Actual:
         """Ask the leader for the members, and add what the supervisor knows of a node."""
         url = self._provisioner.peer_url(name)
-        members, unstarted_id = await self._requests.ask(
-            lambda members, endpoints: members.membership(endpoints, url, call_s), deadline
-        )
+        members, unstarted_id = await self._requests.membership(url, deadline, call_s)
         for node in self._supervisor.nodes:
             node.learner = members.get(node.member_id, node.learner)
         return await self._provisioner.observe(name, Actual(members, unstarted_id=unstarted_id))
@@ -158,9 +283,7 @@ class Controller:
     ) -> Actual | None:
         """Returns the actual state; None = the change is cancelled."""
         # A request without a response may still be committed, but not after a later write.
-        await self._requests.ask(
-            lambda members, endpoints: members.commit_write(endpoints[0], call_s), deadline
-        )
+        await self._requests.commit_write(deadline, call_s)
         actual = await self.observe(change.node, deadline, call_s)
         if has_begun(change, actual):
             return actual
@@ -240,11 +363,7 @@ class Controller:
         if node is not None and not self._supervisor.config.capabilities.injects_faults:
             with suppress(ClusterError):
                 await self._transfers.hand_over(node)
-        await self._requests.ask(
-            lambda members, endpoints: members.remove(endpoints, member_id, CALL_S),
-            deadline,
-            avoid=node,
-        )
+        await self._requests.remove(member_id, deadline, avoid=node)
 
     async def _join(self, name: str, deadline: Deadline) -> int:
         """Add a learner and its node; returns its ID."""
@@ -252,9 +371,7 @@ class Controller:
         peer_url = self._provisioner.peer_url(name)
         self._supervisor.joining = name
         try:
-            member_id = await self._requests.ask(
-                lambda members, urls: members.add_learner(urls, peer_url, CALL_S), deadline
-            )
+            member_id = await self._requests.add_learner(peer_url, deadline)
         finally:
             self._supervisor.joining = None
         self._provisioner.admit(name, member_id)
@@ -267,10 +384,7 @@ class Controller:
             deadline = deadline_after(min(DOWN_MS, left_ms(deadline)))
         try:
             with reporting([node], self._supervisor.nodes):
-                await self._requests.ask(
-                    lambda members, endpoints: members.promote(endpoints, node.member_id, CALL_S),
-                    deadline,
-                )
+                await self._requests.promote(node.member_id, deadline)
         except NotReady as error:
             if down:
                 error.advice = command("start", node.name)

@@ -9,7 +9,7 @@ ACTIONS = {"start", "start_quietly", "restart", "stop", "end"}
 ACTORS = ("driver", "supervisor", "control", "keeper")
 CALLERS = {
     "members/gate.py": "the gate",
-    "drivers/supervised.py": "a driver",
+    "drivers/local/driver.py": "a driver",
     "drivers/machines/driver.py": "a driver",
     "stores/placement.py": "all stores are replaced, and each process checks its own",
     "daemon/startup.py": "`up`; each process checks its store",
@@ -35,7 +35,7 @@ def test_only_the_gate_and_the_drivers_start_and_stop_members():
 
 
 def test_no_driver_calls_the_gate_for_a_membership_change():
-    """`members.changes.steps` does, so the calls go only from `members` to `drivers`."""
+    """`members.changes.controller` does, so the calls go only from `members` to `drivers`."""
     files = (CLUSTER / "drivers").rglob("*.py")
     users = {path.name for path in files if "members.gate import" in path.read_text()}
 
