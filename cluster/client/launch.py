@@ -262,6 +262,7 @@ def _already_up(config: ClusterConfig, paths: ClusterPaths, deadline: Deadline) 
         raise Conflict(
             f"cluster {config.name!r} is already running and is not ephemeral",
             hint=Hint("choose another name (-c), or ", command("down"), " first"),
+            data={"settings": ["ephemeral"]},
         )
     stored = load(Path(status["directory"]) / "cluster.json")
     if stored is not None and _is_superseded(config, stored[0], Path(status["directory"])):
@@ -279,6 +280,7 @@ def _already_up(config: ClusterConfig, paths: ClusterPaths, deadline: Deadline) 
             hint=Hint(
                 either(command("add"), command("remove", "NODE")), "; or use another name (-c)"
             ),
+            data={"settings": ["nodes"]},
         )
     for reason in status["health"]["reasons"]:
         if reason["code"] == "certificate":  # waiting would not help
@@ -335,6 +337,7 @@ def _check_access(wanted: ClusterConfig, stored: ClusterConfig) -> None:
             f"cluster {stored.name!r} is running {how}, and its TLS settings cannot change while "
             "it runs",
             hint=then(command("down"), again()),
+            data={"settings": ["own", "cert_file"]},
         )
 
 

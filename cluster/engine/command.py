@@ -93,6 +93,7 @@ def chosen_flags(config: ClusterConfig, known: Collection[str]) -> dict[str, str
             raise BadRequest(
                 f"this etcd does not support --{flag_of(name)}",
                 hint=Hint("remove the setting, or use another etcd: ", command("up", etcd="PATH")),
+                data={"settings": ["etcd_path"]},
             )
         chosen[flag] = _text(name, getattr(config, name))
     return chosen

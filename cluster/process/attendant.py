@@ -70,6 +70,10 @@ STOPPING = frozenset({signal.SIGTERM, signal.SIGINT})
 HARMLESS = frozenset({signal.SIGCHLD, signal.SIGURG, signal.SIGWINCH})
 
 
+class StillRuns(CommandFailed):
+    """A process that should be down has not exited yet."""
+
+
 class Outside(msgspec.Struct, frozen=True, kw_only=True):
     """The shell commands that control an outside process. "" = the action is not possible."""
 
@@ -192,7 +196,7 @@ class Attendant:
         erase(self._log, self._password)
 
     async def _handle_order(self, number: int) -> None:
-        error = ""
+        error, still_runs = "", False
         try:
             if number == signal.SIGKILL:
                 await self._end(number)
@@ -200,8 +204,8 @@ class Attendant:
                 async with self._lock:
                     await self._execute_order(number)
         except CommandFailed as failure:
-            error = masked(str(failure), self._password)
-        tell(self._report, "obeyed", signal=number, error=error)
+            error, still_runs = masked(str(failure), self._password), isinstance(failure, StillRuns)
+        tell(self._report, "obeyed", signal=number, error=error, still_runs=still_runs)
 
     async def _execute_order(self, number: int) -> None:
         match number:
@@ -225,7 +229,7 @@ class Attendant:
         try:
             pid = await self._find_pid()
             if pid is not None and self._is_down:
-                raise CommandFailed("its 'check' command", STILL_RUNS)
+                raise StillRuns("its 'check' command", STILL_RUNS)
             self._is_down = False
             if pid is None:
                 if not self._may_start:

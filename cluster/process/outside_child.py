@@ -37,6 +37,8 @@ class OutsideChild(ChildProcess):
     def __init__(self, forked: ForkedChild, on_return: Callable[[], object]) -> None:
         super().__init__(forked)
         self._on_return = on_return
+        self.still_runs = False
+        """The last order was a start, and has failed because the old process has not exited."""
         self._orders: defaultdict[int, deque[Order]] = defaultdict(deque)
         """Orders without an answer, by signal."""
         self._last_order: Order = self._future()
@@ -150,6 +152,7 @@ class OutsideChild(ChildProcess):
                 self._on_return()
                 return
             case "obeyed":
+                self.still_runs = report.pop("still_runs")
                 _resolve(self._orders[report["signal"]].popleft(), report["error"])
                 if not report["error"] or report["signal"] == START:
                     return  # the attendant has already reported a failed start as `ended`

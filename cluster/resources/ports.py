@@ -206,7 +206,9 @@ def reserve_block(host: str, nodes: int, floor: int, addresses: Addresses = ()) 
         with suppress(_PortTaken):
             return _reserve(host, ports, addresses)
     raise Conflict(
-        f"cannot find {nodes} free ports below {floor} on {host}", hint=command("up", ports="BASE")
+        f"cannot find {nodes} free ports below {floor} on {host}",
+        hint=command("up", ports="BASE"),
+        data={"settings": ["port_base"]},
     )
 
 
@@ -265,6 +267,7 @@ def choose(
             raise Conflict(
                 f"the nodes already use a port from {base} to {asked[-1]} for peer traffic",
                 hint=OTHER_PORTS,
+                data={"settings": ["port_base"]},
             )
         held = reserve(host, list(asked), addresses)
     elif base != ANY_PORTS and (ports := recall(path)) is not None:

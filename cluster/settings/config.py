@@ -195,7 +195,11 @@ class ClusterConfig(ClusterLimits):
         _require(
             bool(NAME.fullmatch(self.name)), f"invalid cluster name {self.name!r}: use a-z 0-9 - _"
         )
-        _require(1 <= self.nodes <= NODES_MAX, f"nodes must be 1 to {NODES_MAX}, not {self.nodes}")
+        _require(
+            1 <= self.nodes <= NODES_MAX,
+            f"nodes must be 1 to {NODES_MAX}, not {self.nodes}",
+            "nodes",
+        )
         _require(
             self.restart_policy in get_args(RestartPolicy),
             f"invalid restart policy {self.restart_policy!r}: use never, on-failure or always",
@@ -233,6 +237,7 @@ class ClusterConfig(ClusterLimits):
         _require(
             self.first_leader in self.names,
             f"the first leader {self.first_leader!r} is not a node of the cluster",
+            "first_leader",
         )
         _require(
             self.tick_ms >= 1 and self.election_ticks >= 3 * self.heartbeat_ticks >= 3,
@@ -709,7 +714,7 @@ def settle(wanted: ClusterConfig, stored: ClusterConfig | None) -> ClusterConfig
                 separated(" or ", command("add"), command("remove", "NODE")),
                 "; for a separate cluster, choose another name with -c",
             ),
-            data={"nodes": stored.nodes},
+            data={"nodes": stored.nodes, "settings": ["nodes"]},
         )
     return replace(
         wanted,
@@ -733,6 +738,7 @@ def check_beginning(wanted: ClusterConfig, stored: ClusterConfig) -> None:
         raise Conflict(
             f"cluster {stored.name!r} uses the engine {stored.engine}, not {wanted.engine}",
             hint=f"use another name (-c), or --engine {stored.engine}",
+            data={"settings": ["engine"]},
         )
     if wanted.seed_path != stored.seed_path:
         raise Conflict(

@@ -116,11 +116,11 @@ def require_text(name: str, path: str) -> None:
         raise BadRequest(text, hint="rename the file, or use a symbolic link to it") from None
 
 
-def require(condition: bool, message: str) -> None:
-    """Check a setting.
+def require(condition: bool, message: str, *settings: str) -> None:
+    """Check a setting. Name its field in `settings` if the message lacks its option.
 
     Raises:
         BadRequest: the condition does not hold.
     """
     if not condition:
-        raise BadRequest(message)
+        raise BadRequest(message, data={"settings": list(settings)} if settings else None)

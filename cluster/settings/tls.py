@@ -215,7 +215,9 @@ def examine(tls: ClusterTls, data: Path, host: str) -> Credentials | None:
             else _given_credentials(tls, host)
         )
     except BadCertificate as error:
-        raise StartFailed(f"TLS: {error}", hint=_hint(tls, data / DIRECTORY, str(error))) from error
+        hint = _hint(tls, data / DIRECTORY, str(error))
+        about = {"settings": ["own"]} if tls.own else None
+        raise StartFailed(f"TLS: {error}", hint=hint, data=about) from error
 
 
 def _generated_credentials(directory: Path, tls: ClusterTls, host: str) -> Credentials:

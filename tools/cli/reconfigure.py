@@ -69,6 +69,7 @@ def check_settings(wanted: ClusterConfig, status: StatusDocument) -> None:
             code=Exit.CONFLICT,
             cause="a cluster reads its settings only when it starts",
             hint=AFTER_DOWN if refusal(old, new) else again(rolling=True),
+            data={"settings": list(differences(old, new))},
         )
 
 

@@ -24,7 +24,6 @@ from conclave.cluster.engine.own import Fork
 from conclave.cluster.host.ownership import make_folder
 from conclave.cluster.model.errors import ClusterError, WaitTimeout
 from conclave.cluster.model.hints import Hint
-from conclave.cluster.process.attendant import STILL_RUNS
 from conclave.cluster.process.outside_child import OutsideChild
 from conclave.cluster.supervisor.supervisor import Supervisor
 
@@ -139,8 +138,8 @@ class Restarts:
                     attendant.begin()
                     try:
                         await attendant.obeyed()
-                    except ClusterError as error:
-                        if not error.message.endswith(STILL_RUNS) or time.monotonic() > end_s:
+                    except ClusterError:
+                        if not attendant.still_runs or time.monotonic() > end_s:
                             raise
                         await asyncio.sleep(POLL_S)
                     else:

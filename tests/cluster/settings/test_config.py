@@ -131,7 +131,7 @@ def test_settle_other_size_is_refused() -> None:
         settle(ClusterConfig(nodes=5), ClusterConfig(nodes=3))
 
     assert refusal.value.exit_code == 7
-    assert refusal.value.data == {"nodes": 3}
+    assert refusal.value.data == {"nodes": 3, "settings": ["nodes"]}
 
 
 def test_paths_default_to_xdg() -> None:

@@ -1,8 +1,8 @@
 """Adds to an error of `conclave up` where the settings that it concerns come from.
 
-Errors arise in the command, the supervisor, a node or a real etcd, and arrive as text. An error
-concerns a setting if it has the setting's name or one of its paths. If a start fails and names no
-setting, those that differ from the remembered ones are the suspects.
+An error concerns the settings that its `data` lists. Those of a node or a real etcd arrive as text,
+so an error also concerns a setting if it has the option or a path that the user gave. If a start
+fails and names no setting, those that differ from the remembered ones are the suspects.
 """
 
 from __future__ import annotations
@@ -21,6 +21,7 @@ from conclave.cluster.model.errors import (
     BadRequest,
     ClusterError,
     Conflict,
+    PortHeld,
     StartFailed,
     WaitTimeout,
 )
@@ -38,19 +39,6 @@ from conclave.tools.settings.cluster_options.limits import TICKS
 PRESET = (ParameterSource.ENVIRONMENT, ParameterSource.DEFAULT_MAP)
 FIELDS: Mapping[str, str] = {"size": "nodes", "ports": "port_base", **TICKS}
 """The options whose field of `ClusterConfig` has another name."""
-WORDS: Mapping[str, str] = {
-    "nodes": r"nodes, not \d|^nodes must|node counts",
-    "engine": r"uses the engine",
-    "port_base": r"\bports? (from )?\d|free ports",
-    "first_leader": r"first leader",
-    "cors": r"^cors ",
-    "etcd_path": r"this etcd does not",
-    "own": r"^TLS: .*/tls/|its TLS settings",
-    "cert_file": r"its TLS settings",
-    "timeout": r"^timed out",
-    "ephemeral": r"is not ephemeral",
-}
-"""How errors name a setting, besides its option."""
 FIXED = (
     "nodes",
     "engine",
@@ -63,7 +51,6 @@ FIXED = (
 """No option of `up` changes these once they are remembered."""
 PLAIN = ("timeout", "data")
 """Many errors name these, whatever their cause is."""
-FAILED_START = re.compile(r"^timed out|nodes are serving|exited")
 NOT_REMEMBERED = "these new settings are not remembered, because the start has failed:"
 
 
@@ -93,7 +80,7 @@ def naming_sources(ctx: click.Context, cluster: str) -> Iterator[None]:
         if isinstance(error, click.UsageError):
             error.ctx = error.ctx or ctx
         failure = failure_behind(error, ctx.ensure_object(Session))
-        if not (lines := sources(ctx, cluster, failure.message)):
+        if not (lines := sources(ctx, cluster, error, failure.message)):
             raise
         failure.cause = "\n".join(filter(None, (failure.cause, *lines)))
         if failure is error:
@@ -101,7 +88,7 @@ def naming_sources(ctx: click.Context, cluster: str) -> Iterator[None]:
         raise failure from error
 
 
-def sources(ctx: click.Context, cluster: str, message: str) -> list[str]:
+def sources(ctx: click.Context, cluster: str, error: Exception, message: str) -> list[str]:
     """A line for each setting that an error concerns."""
     path = Path(ctx.params["data"] or describe(cluster).directory, "cluster.json")
     found = None
@@ -109,12 +96,27 @@ def sources(ctx: click.Context, cluster: str, message: str) -> list[str]:
         found = None if ctx.params["ephemeral"] else load(path, falls_back=True)
     stored = found[0] if found else None
     settings = [*_settings(ctx, cluster, stored, path)]
-    named = [each for each in settings if _concerns(message, each)]
+    listed = _listed_in(error)
+    named = [each for each in settings if each.field in listed or _mentions(message, each)]
     lines = [each.source for each in named if not (each.is_typed and _is_obvious(message, each))]
-    if stored and FAILED_START.search(message) and all(each.field in PLAIN for each in named):
+    if (
+        stored
+        and isinstance(error, StartFailed | WaitTimeout)
+        and all(each.field in PLAIN for each in named)
+    ):
         suspects = [each.source for each in settings if _is_new(each, stored)]
         lines += [NOT_REMEMBERED, *suspects] if suspects else []
     return lines
+
+
+def _listed_in(error: Exception) -> list[str]:
+    """The fields of `ClusterConfig` that an error is about."""
+    if isinstance(error, PortHeld):
+        return ["port_base"]
+    if isinstance(error, WaitTimeout):
+        return ["timeout"]
+    listed = error.data.get("settings") if isinstance(error, ClusterError | Failure) else None
+    return listed if isinstance(listed, list) else []
 
 
 def _settings(
@@ -170,15 +172,12 @@ def _is_obvious(message: str, typed: Setting) -> bool:
     return typed.flag in message or typed.field in PLAIN
 
 
-def _concerns(message: str, setting: Setting) -> bool:
-    flag, field = setting.flag, setting.field
+def _mentions(message: str, setting: Setting) -> bool:
+    flag = setting.flag
     patterns = [
         rf"{flag}(?![\w-])",
-        rf"different settings: (.*, )?{field.replace('_', ' ')}(,|$)",
         *(re.escape(part) for part in re.split("[,=]", str(setting.value)) if part[:1] == "/"),
     ]
     if "-" in (words := flag.removeprefix("--")):  # a single word may have any meaning
         patterns.append(rf"(?<![\w-]){words.replace('-', '[-_ ]')}s?\b")
-    if field in WORDS:
-        patterns.append(WORDS[field])
     return any(re.search(pattern, message) for pattern in patterns)

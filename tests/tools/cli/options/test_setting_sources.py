@@ -7,6 +7,7 @@ from pathlib import Path
 import click
 import pytest
 
+from conclave.cluster.model.errors import StartFailed
 from conclave.cluster.settings.config import ClusterConfig, Identity, paths_of, save
 from conclave.tools.cli.options.setting_sources import sources
 from conclave.tools.settings.cluster_options.config import cluster_config, up_options
@@ -51,7 +52,7 @@ def test_failed_start_without_a_named_setting_lists_the_new_ones(home: Path) -> 
     store(ClusterConfig(max_txn_ops=7))
     ctx = parse("--max-txn-ops", "7", "--snapshot-count", "500")
 
-    lines = sources(ctx, "default", "0 of 3 nodes are serving")
+    lines = sources(ctx, "default", StartFailed("n1 exited"), "0 of 3 nodes are serving")
 
     assert lines[1:] == ["--snapshot-count comes from the command line"]
 
