@@ -91,5 +91,5 @@ def prepare_wipe(name: str, *, allow_data_loss: bool) -> None:
 
 def _has_saved_all(name: str) -> bool:
     with suppress(ClusterError):
-        return ClusterClient(name).snapshot_flush()["saved"]
+        return bool(ClusterClient(name).call("snapshot.flush")["saved"])
     return False

@@ -211,7 +211,10 @@ class ClusterCommands:
 
     def _check_exists(self, name: str) -> None:
         """Raise `NoSuchNode` for a name whose condition would only time out."""
-        nodes = [node["name"] for node in self._api.status()["nodes"]]
+        status = self._api.status()
+        if status["operation"] in ("add", "replace"):  # its node may be absent for a moment
+            return
+        nodes = [node["name"] for node in status["nodes"]]
         if name not in nodes and name not in self._commands.services.selectors:
             raise NoSuchNode(
                 f"no node matches {name!r}",

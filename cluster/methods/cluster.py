@@ -15,6 +15,7 @@ from conclave.cluster.methods.method import (
     declare,
 )
 from conclave.cluster.model.capabilities import (
+    always,
     needs_no_consent,
     repairs,
     runs_members,
@@ -35,12 +36,12 @@ DIAGNOSIS_MS = 330_000
 """The longest time for which a diagnosis probes, and 30 s for its result."""
 
 
-@declare("status")
+@declare("status", needs=always)
 class Status(Method[StatusDocument], frozen=True):
     """Same as `GET /v1/status`."""
 
 
-@declare("health")
+@declare("health", needs=always)
 class Health(Method[HealthDocument], frozen=True):
     """Same as `GET /health`."""
 
@@ -51,17 +52,17 @@ class Health(Method[HealthDocument], frozen=True):
     """The cluster is degraded if it has `warnings`."""
 
 
-@declare("leader")
+@declare("leader", needs=always)
 class Leader(Method[LeaderDocument], frozen=True):
     """Same as `GET /v1/leader`."""
 
 
-@declare("history")
+@declare("history", needs=always)
 class History(Method[HistoryDocument], frozen=True):
     """Same as `GET /v1/history`."""
 
 
-@declare("diagnose", limit_ms=DIAGNOSIS_MS)
+@declare("diagnose", needs=always, limit_ms=DIAGNOSIS_MS)
 class Diagnose(Method[DiagnosisDocument], frozen=True):
     """Say why the cluster is slow or unwell, or why it was."""
 
@@ -105,12 +106,12 @@ class Pong(TypedDict):
     """This plus an event's `t_ms` is a time of CLOCK_MONOTONIC."""
 
 
-@declare("ping")
+@declare("ping", needs=always)
 class Ping(Method[Pong], frozen=True):
     """Check that the supervisor responds."""
 
 
-@declare("wait")
+@declare("wait", needs=always)
 class Wait(Method[ConditionMet], frozen=True):
     """Wait until a condition holds."""
 
@@ -134,7 +135,7 @@ class DashboardAddress(TypedDict):
     """This call has closed an open dashboard."""
 
 
-@declare("dashboard")
+@declare("dashboard", needs=always)
 class OpenDashboard(Method[DashboardAddress], frozen=True):
     """Open or close the dashboard."""
 
@@ -157,7 +158,7 @@ class Token(TypedDict):
     """A target's user and password."""
 
 
-@declare("token")
+@declare("token", needs=always)
 class GetToken(Method[Token], frozen=True):
     """Return the token that authenticates the supervisor to the nodes."""
 
@@ -181,7 +182,7 @@ class StoppedCluster(TypedDict):
     """`up --attach` starts the next supervisor."""
 
 
-@declare("down")
+@declare("down", needs=always)
 class Down(Method[StoppedCluster], frozen=True):
     """Stop all nodes and the supervisor."""
 

@@ -31,6 +31,7 @@ from conclave.cluster.model.backup import (
     is_s3,
 )
 from conclave.cluster.model.capabilities import (
+    always,
     maintains,
     repairs,
     runs_members,
@@ -92,7 +93,7 @@ def _check_location(params: Params, name: str, *, accepts_latest: bool = True) -
         _check_absolute(params, name)
 
 
-@declare("snapshot.save", limit_ms=LONG_MS)
+@declare("snapshot.save", needs=always, limit_ms=LONG_MS)
 class SaveSnapshot(OnState, Method[SavedSnapshot], frozen=True, kw_only=True):
     """Save a snapshot of the most current node, as `conclave snapshot save` does. With `source`,
     `at`, `revision` or `history`, it is a state from the scheduled backups instead. The save goes
@@ -117,7 +118,7 @@ class SaveSnapshot(OnState, Method[SavedSnapshot], frozen=True, kw_only=True):
         return (self.source, self.at, self.revision, self.history) != (None, None, None, None)
 
 
-@declare("snapshot.status", limit_ms=LONG_MS)
+@declare("snapshot.status", needs=always, limit_ms=LONG_MS)
 class CheckSnapshot(OnState, Method[SnapshotStatus], frozen=True, kw_only=True):
     """Check the checksum and all pages of a snapshot, as `conclave snapshot status` does."""
 
@@ -139,12 +140,12 @@ class OnBackups(Params, frozen=True):
         _check_location(self, "directory", accepts_latest=False)
 
 
-@declare("snapshot.list", limit_ms=LONG_MS)
+@declare("snapshot.list", needs=always, limit_ms=LONG_MS)
 class ListSnapshots(OnBackups, Method[SnapshotList], frozen=True):
     """List the scheduled backups, as `conclave snapshot ls` does."""
 
 
-@declare("snapshot.verify", limit_ms=LONG_MS)
+@declare("snapshot.verify", needs=always, limit_ms=LONG_MS)
 class VerifySnapshots(OnBackups, Method[Verification], frozen=True):
     """Verify the scheduled backups, as `conclave snapshot verify` does. If it finds a problem, the
     error's `data` has the fields of the result."""
@@ -165,7 +166,7 @@ class Flushed(TypedDict):
     """The backups have all writes that were acknowledged before the call."""
 
 
-@declare("snapshot.flush")
+@declare("snapshot.flush", needs=always)
 class FlushChanges(Method[Flushed], frozen=True):
     """Save the recorded changes now, instead of within `--backup-lag`. `saved` is true if the
     backups have all writes that were acknowledged before the call. It waits at most 3 s."""
@@ -276,7 +277,7 @@ class OnKeys(FromSource, frozen=True):
             raise BadRequest("'key_base64' is not valid base64") from None
 
 
-@declare("kv.get", limit_ms=LONG_MS)
+@declare("kv.get", needs=always, limit_ms=LONG_MS)
 class ReadKeys(OnKeys, Method[PastKeys], frozen=True):
     """Read keys as they were, as `conclave kv get --at` and `--from` do. Give `revision`, `at` or
     `snapshot`. For the present keys, use etcd's API."""
@@ -376,7 +377,7 @@ def key_params(key: str | bytes) -> dict[str, str]:
     return {"key_base64": b64encode(content).decode()}
 
 
-@declare("kv.revision")
+@declare("kv.revision", needs=always)
 class FindRevision(Method[RevisionAt], frozen=True):
     """Look up the cluster's revision at a time, as `conclave kv restore --at` does."""
 
@@ -452,6 +453,6 @@ class Restore(SavedState, Method[RestoredState], frozen=True):
     """Accept a state that turns authentication off. An ephemeral cluster always does."""
 
 
-@declare("alarm.list")
+@declare("alarm.list", needs=always)
 class ListAlarms(Method[Alarms], frozen=True):
     """Return the active alarms, with their members."""

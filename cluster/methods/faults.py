@@ -18,6 +18,7 @@ from conclave.cluster.methods.method import (
 )
 from conclave.cluster.methods.nodes import OnNodes
 from conclave.cluster.model.capabilities import (
+    always,
     injects_faults,
     runs_members,
 )
@@ -33,7 +34,7 @@ from conclave.cluster.model.document import (
 from conclave.cluster.model.names import NODES_MAX
 
 
-@declare("faults")
+@declare("faults", needs=always)
 class ListFaults(Method[FaultsDocument], frozen=True):
     """Same as `GET /v1/faults`."""
 

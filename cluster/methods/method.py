@@ -12,7 +12,7 @@ from typing import Annotated, Any, ClassVar, Generic, NamedTuple, TypeVar, get_a
 
 import msgspec
 
-from conclave.cluster.model.capabilities import Capabilities, always
+from conclave.cluster.model.capabilities import Capabilities
 from conclave.cluster.model.errors import BadRequest
 from conclave.cluster.model.selector import SELECTORS_MAX
 
@@ -76,9 +76,10 @@ Declared = TypeVar("Declared", bound=type[Method[Any]])
 
 
 def declare(
-    name: str, *, needs: Callable[[Capabilities], bool] = always, limit_ms: int = 0
+    name: str, *, needs: Callable[[Capabilities], bool], limit_ms: int = 0
 ) -> Callable[[Declared], Declared]:
-    """Make a class the declaration of a method."""
+    """Make a class the declaration of a method. `needs=always` is only for one that changes no
+    member, because a cluster that is merely observed permits it."""
 
     def decorate(params: Declared) -> Declared:
         bases = vars(params)["__orig_bases__"]

@@ -13,6 +13,7 @@ from conclave.cluster.methods.method import (
     declare,
 )
 from conclave.cluster.model.capabilities import (
+    always,
     injects_faults,
     maintains,
 )
@@ -35,7 +36,7 @@ class Resolved(TypedDict):
     resolved: list[str]
 
 
-@declare("resolve")
+@declare("resolve", needs=always)
 class Resolve(Method[Resolved], frozen=True):
     """Return the nodes that match a selector now."""
 
@@ -50,7 +51,7 @@ class LogPaths(TypedDict):
     """Name → path."""
 
 
-@declare("logs")
+@declare("logs", needs=always)
 class Logs(OnNodes, Method[LogPaths], frozen=True):
     """Return the paths of the log files."""
 

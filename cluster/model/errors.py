@@ -225,7 +225,7 @@ def error_from(document: dict[str, Any]) -> ClusterError:
     kind = _classes_by_code(ClusterError).get(str(document.get("code")), ClusterError)
     error = kind(
         str(document.get("message", "the supervisor failed")),
-        hint=Hint.from_document(document.get("hint_parts") or [document.get("hint", "")]),
+        hint=Hint.from_document(document.get("hint_parts", ())),
         data=dict(document.get("data") or {}),
     )
     if isinstance(log := error.data.get("log"), list) and log:

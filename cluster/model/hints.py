@@ -52,13 +52,15 @@ class Command(NamedTuple):
     @property
     def lacks_cluster(self) -> bool:
         """Whether it acts on the cluster of its hint, and does not name that yet."""
-        if self.cluster is not None or any(map(self.has_option, ("c", "endpoints", "help"))):
+        if self.cluster is not None or self.has_option("c") or self.has_option("help"):
             return False
         if self.method in NAMED_BY_ARGUMENT:
             return not self.arguments
-        if self.method == REPETITION or self.method in WITHOUT_CLUSTER:
+        if self.method == REPETITION or self.has_option("endpoints"):
             return False
-        return self.method.split(".")[0] not in WITHOUT_CLUSTER
+        if self.method == "drill.service":  # the only drill that needs a running cluster
+            return True
+        return WITHOUT_CLUSTER.isdisjoint((self.method, self.method.split(".")[0]))
 
     def __str__(self) -> str:
         """The command line for a POSIX shell."""
@@ -102,7 +104,7 @@ class Hint:
 
     def on(self, cluster: str, *, is_ephemeral: bool = False) -> Hint:
         """The hint for a cluster. A command that already names a cluster keeps it."""
-        hint = self._keeping_data() if is_ephemeral else self
+        hint = self._keeping_data(cluster) if is_ephemeral else self
         return hint.replacing(
             lambda each: each._replace(cluster=cluster) if each.lacks_cluster else each
         )
@@ -113,13 +115,16 @@ class Hint:
             lambda each: each._replace(cluster=cluster) if each.method == REPETITION else each
         )
 
-    def _keeping_data(self) -> Hint:
+    def _keeping_data(self, cluster: str) -> Hint:
         """Save a snapshot before `down`, which deletes the data of an ephemeral cluster."""
-        methods = {each.method for each in self.commands if each.cluster is None}
-        # With `rm` or `stop` beside it, `down` is what the user has asked for.
-        if "down" not in methods or "rm" in methods or "stop" in methods:
+        own = [each for each in self.commands if each.cluster in (None, cluster)]
+        methods = {each.method for each in own}
+        if "down" not in methods or "snapshot.save" in methods:
             return self
-        down = next(each for each in self.commands if each.method == "down")
+        # With `rm` or `stop` beside it, `down` is what the user has asked for.
+        if "rm" in methods or "stop" in methods:
+            return self
+        down = next(each for each in own if each.method == "down")
         save = command("snapshot.save", "FILE")
         return Hint(
             self.replacing(lambda each: then(save, Hint(each)) if each is down else each),

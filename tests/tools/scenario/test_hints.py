@@ -31,3 +31,7 @@ def test_command_after_prose_does_not_reach_the_default_cluster():
 
 def test_command_without_a_cluster_outlives_it():
     assert after_deletion(command("drill.ls"), "drill-7") == command("drill.ls")
+
+
+def test_check_of_the_machine_outlives_the_cluster():
+    assert after_deletion(command("doctor").on("drill-7"), "drill-7") == command("doctor")

@@ -89,10 +89,16 @@ def after_deletion(hint: Hint, cluster: str | None = None) -> Hint:
     """
 
     def is_lost(part: Command | str) -> bool:
-        if isinstance(part, str):
+        if isinstance(part, str) or part.method == "doctor":
             return False
         return part.lacks_cluster or (cluster is not None and part.cluster == cluster)
 
     if hint and is_lost(hint.parts[0]):
         return Hint()
-    return hint.replacing(lambda each: each._replace(cluster="NAME") if is_lost(each) else each)
+
+    def without_cluster(each: Command) -> Command:
+        if each.method == "doctor":  # it checks the machine too
+            return each._replace(cluster=None)
+        return each._replace(cluster="NAME") if is_lost(each) else each
+
+    return hint.replacing(without_cluster)

@@ -38,10 +38,10 @@ def step_texts(progress: Sequence[StepProgress]) -> list[str]:
 
 def sign_texts(signs: Sequence[Sign]) -> list[str]:
     """Return all signs, and then the different hints."""
-    has_connection = any(each.kind == "connection" for each in signs)
-    # The general hint of these two kinds only adds a condition to that of a failed connection.
-    repeating = ("condition", "error") if has_connection else ()
-    hints = dict.fromkeys(each.hint for each in signs if each.kind not in repeating)
+    hints = list[str]()
+    for sign in signs:
+        if not any(each in sign.hint for each in hints):  # one may only add a condition
+            hints.append(sign.hint)
     return [*map(_sign_text, signs), *(f"try: {each}" for each in hints)]
 
 

@@ -17,6 +17,9 @@ from conclave.cluster.model.hints import Hint, again, command, either, then
         (command("kv.get", "-k", from_="a b"), "conclave kv get --from 'a b' -c default -- -k"),
         (command("snapshot.restore", "-"), "conclave snapshot restore - -c default"),
         (command("connect", user="root"), "conclave connect default --user root"),
+        (command("connect", endpoints="URL"), "conclave connect default --endpoints URL"),
+        (command("status", endpoints="URL"), "conclave status --endpoints URL"),
+        (command("drill.service", "app"), "conclave drill service app -c default"),
         (command("rm", "other"), "conclave rm other"),
         (command("ls"), "conclave ls"),
         (command("up", help=True), "conclave up --help"),
@@ -51,3 +54,10 @@ def test_hint_of_an_error_crosses_a_socket_as_a_value():
     hint = then("free space", command("start", "n2", timeout="5s"))
 
     assert error_from(Conflict("full", hint=hint).document()).advice == hint
+
+
+def test_down_that_names_its_ephemeral_cluster_is_saved_too():
+    named = command("down").on("a")
+
+    assert named.on("a", is_ephemeral=True).commands[0].method == "snapshot.save"
+    assert named.on("b", is_ephemeral=True) == named
