@@ -89,7 +89,9 @@ class Core:
         self.client_files = credentials.client if credentials is not None else None
         self.tls = credentials.document() if credentials is not None else None
         self.events = events
-        record = ServedNodes(paths.started, None if config.is_connected else self.events)
+        record = ServedNodes(
+            paths.started, None if config.capabilities.follows_members else self.events
+        )
         server = credentials.server if credentials is not None else None
         self.registry = NodeRegistry(
             config, identity, paths, reservation, record, server, own_token, engine, reach
@@ -148,7 +150,7 @@ class Core:
             paths,
         )
         self.certificates: ConnectionCheck | None = None
-        if credentials is not None and not config.target:
+        if credentials is not None and config.capabilities.runs_members:
             from conclave.cluster.settings import connection_check  # loads cryptography
 
             self.certificates = connection_check.ConnectionCheck(credentials, config)
@@ -166,7 +168,7 @@ class Core:
 
     def token(self) -> str:
         """The supervisor's auth token."""
-        return self.engine.token() if self.config.is_connected else self._own_token
+        return self.engine.token() if self.config.capabilities.follows_members else self._own_token
 
     def access(self) -> Access:
         """How a diagnosis reaches the members."""
@@ -177,7 +179,9 @@ class Core:
         return Access(
             tls=self.client_files,
             token=self.token,
-            metrics_endpoints=described_in(config).metrics_endpoints if config.target else (),
+            metrics_endpoints=()
+            if config.capabilities.runs_members
+            else described_in(config).metrics_endpoints,
             name=config.name,
         )
 

@@ -62,7 +62,7 @@ class Shutdown:
         config = self._supervisor.config
         if (
             config.ephemeral
-            or config.is_connected
+            or config.capabilities.follows_members
             or not (backups := self._handlers.backups.document())
         ):
             return
@@ -142,4 +142,4 @@ class Shutdown:
 
     def _own_nodes(self) -> Iterable[Node]:
         """The nodes that stop with the supervisor."""
-        return () if self._config.is_connected else self._supervisor.nodes
+        return () if self._config.capabilities.follows_members else self._supervisor.nodes

@@ -1,4 +1,4 @@
-"""One driver for each kind of cluster. It starts, stops and inspects members, and puts stores.
+"""One driver for each kind of cluster. It starts, stops and inspects members.
 
     local/       conclave's nodes and the etcds that the supervisor runs
     machines/    the members of a connected cluster, by the commands of its target file

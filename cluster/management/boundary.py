@@ -33,7 +33,7 @@ class Boundary(NamedTuple):
     @classmethod
     def of(cls, config: ClusterConfig) -> Boundary:
         """The boundary of a cluster. `down` never deletes the data of an external etcd."""
-        return cls(config.name, config.ephemeral and not config.target)
+        return cls(config.name, config.ephemeral and config.capabilities.runs_members)
 
     def named(self, hint: Hint) -> Hint:
         """The hint with the name of the cluster in each command."""

@@ -215,9 +215,9 @@ def _testimony_of(peer: PolledMember, member: PolledMember, evidence: Evidence) 
     """Heartbeats pass between the leader and each member. A follower sends messages to another
     follower only to ask for votes, so its keep-alives decide (`links`)."""
     readings = _readings(peer, member)
-    is_connected = member.id in peer.metrics[-1].active_peers
+    is_active_peer = member.id in peer.metrics[-1].active_peers
     # A closed port and a closed peer connection agree, so one reading is enough.
-    if readings and member.is_port_closed and member.endpoint and not is_connected:
+    if readings and member.is_port_closed and member.endpoint and not is_active_peer:
         return Testimony(peer, hears=False, at_s=readings[-1].asked_s)
     # The other rules compare counters.
     if len(readings) < 2:
@@ -229,7 +229,7 @@ def _testimony_of(peer: PolledMember, member: PolledMember, evidence: Evidence) 
     # Before the last election the member may have led, and its heartbeats would count as votes.
     if not intervals(readings) or last.asked_s < evidence.elected_s:
         return None
-    if not is_connected:
+    if not is_active_peer:
         return Testimony(peer, hears=False, at_s=before.asked_s)
     # Both are followers, so a message is a request for a vote.
     if any(_has_sent(member.id, *pair) for pair in intervals(readings)):

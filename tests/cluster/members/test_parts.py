@@ -172,7 +172,7 @@ def test_heal_and_start_work_while_the_service_is_down(fakes: Fakes) -> None:
     with pytest.raises(PartlyDone, match="is stopped") as refused:
         fakes.client.kill(["fake-1"])
 
-    assert refused.value.hint == "conclave start fake-nodes"
+    assert refused.value.hint == f"conclave start fake-nodes -c {fakes.client.name}"
     assert fakes.client.faults()["faults"] == []
     assert fakes.client.heal()["faults"] == fakes.client.heal(nodes=["fake-1"])["faults"] == []
     assert fakes.client.start(["fake-1"])["done"] == ["fake-1"]

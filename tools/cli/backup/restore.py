@@ -56,12 +56,12 @@ def restore_snapshot(session: Session, file: str, given: Mapping[str, Any]) -> N
             raise _no_cluster(client.name, params) from error
         return _as_typed(done, file)
 
-    is_connected, resumed = needs_plan(client), None
-    if is_connected:
+    plans_changes, resumed = needs_plan(client), None
+    if plans_changes:
         resumed = resumed_result(session, client, params.dry_run, given["yes"])
     with Operations(client, conclave_command()) as operations:
         result = None
-        if params.dry_run or not given["yes"] or is_connected:
+        if params.dry_run or not given["yes"] or plans_changes:
             plan = run(replace(params, dry_run=True), "reading the snapshot")
             session.warn(warned := plan["warnings"])
             contents = contents_text(plan["revision"], plan["keys"], plan["bytes"])
