@@ -9,6 +9,7 @@ If the supervisor is killed, the next one rolls back.
 
 from __future__ import annotations
 
+import os
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
@@ -82,12 +83,12 @@ class Trial:
             self._record(self._fallback._replace(is_due=True))
 
     def refuse_snapshot(self) -> None:
-        """Forget a snapshot that has failed at once. After an interruption, it is kept."""
+        """Forget the digest and the options of a snapshot that has failed at once, so that the
+        user can correct them. Its path and state stay, or a plain `up` would start without data."""
         if self._fallback is not None and self._is_first:
-            forgotten = dict.fromkeys(("seed_path", "seed_digest", "etcd_path"), "")
+            forgotten = dict.fromkeys(("seed_digest", "etcd_path"), "")
             options = dict.fromkeys(("keep_revisions", "skip_hash_check"), False)
             settings = {**self._fallback.settings, **forgotten, **options}
-            settings |= dict.fromkeys(OF_SEED_STATE)
             self._record(self._fallback._replace(settings=settings))
 
     def end(self) -> None:
@@ -116,8 +117,10 @@ def roll_back(paths: ClusterPaths) -> None:
 
 def may_begin_again(wanted: ClusterConfig, stored: ClusterConfig, paths: ClusterPaths) -> bool:
     """Whether another size, engine or snapshot is wanted for a cluster that never had data."""
-    names = ("nodes", "engine", "seed_path", *OF_SEED_STATE)
-    same = all(getattr(wanted, name) == getattr(stored, name) for name in names)
+    names = ("nodes", "engine", "seed_path", "keep_revisions", *OF_SEED_STATE)
+    # A refused file has no digest, and the user may have replaced it.
+    is_unread = not stored.seed_digest and os.path.isfile(stored.seed_path)
+    same = not is_unread and all(getattr(wanted, name) == getattr(stored, name) for name in names)
     if same or (stored.seed_path and not wanted.seed_path) or not paths.started.exists():
         return False
     stores = (*paths.data.glob("n*/db*"), *paths.saved.glob("*"), *paths.aside.glob("*"))

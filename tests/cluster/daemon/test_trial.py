@@ -79,11 +79,12 @@ def test_members_that_change_during_a_trial_stay(trial: Trial, paths: ClusterPat
     assert load(paths.config) == (OLD.resized(2), recovered)
 
 
-@pytest.mark.parametrize(("is_refused", "kept"), [(False, "/backup"), (True, "")])
-def test_first_start_forgets_its_snapshot_only_if_that_has_failed(
-    paths: ClusterPaths, lock: Claim, is_refused: bool, kept: str
+@pytest.mark.parametrize(("is_refused", "digest"), [(False, "ab"), (True, "")])
+def test_failed_first_start_keeps_the_source_of_its_data(
+    paths: ClusterPaths, lock: Claim, is_refused: bool, digest: str
 ) -> None:
-    trial, first = Trial(paths), replace(NEW, seed_path="/backup", seed_revision=7)
+    trial = Trial(paths)
+    first = replace(NEW, seed_path="/backup", seed_revision=7, seed_digest="ab")
     trial.begin_first(first)
     trial.save(first, IDENTITY)
 
@@ -91,7 +92,7 @@ def test_first_start_forgets_its_snapshot_only_if_that_has_failed(
         trial.refuse_snapshot()
     trial.end()
 
-    usual = ClusterConfig(port_base=5_000, seed_path=kept, seed_revision=7 if kept else None)
+    usual = ClusterConfig(port_base=5_000, seed_path="/backup", seed_revision=7, seed_digest=digest)
     assert load(paths.config) == (usual, IDENTITY)
 
 
@@ -100,6 +101,24 @@ def test_cluster_without_data_takes_another_state_of_its_source(paths: ClusterPa
     stored = replace(OLD, seed_path="/backup", seed_revision=7)
 
     assert may_begin_again(replace(stored, seed_revision=6), stored, paths)
+
+
+def test_cluster_without_data_takes_other_options_for_its_source(paths: ClusterPaths) -> None:
+    create_record(paths, OLD.names)
+    stored = replace(OLD, seed_path="/backup")
+
+    assert may_begin_again(replace(stored, keep_revisions=True), stored, paths)
+
+
+@pytest.mark.parametrize(("digest", "is_read_again"), [("", True), ("ab", False)])
+def test_only_a_refused_file_may_be_replaced(
+    paths: ClusterPaths, digest: str, is_read_again: bool
+) -> None:
+    create_record(paths, OLD.names)
+    (file := paths.data / "backup.db").touch()
+    stored = replace(OLD, seed_path=str(file), seed_digest=digest)
+
+    assert may_begin_again(stored, stored, paths) is is_read_again
 
 
 def test_only_a_cluster_without_data_takes_another_size(paths: ClusterPaths) -> None:

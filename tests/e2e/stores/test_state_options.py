@@ -75,6 +75,16 @@ def test_up_takes_a_state_once(home, backups):
     assert value_in(home, "copy") == "1"
 
 
+def test_plain_up_after_a_refused_state_does_not_start_empty(home, backups):
+    home(*UP, "-c", "copy", "--from-snapshot", backups, "--at", "1d")
+
+    refused = home("up", "-c", "copy")
+
+    assert refused.returncode == Exit.USAGE, refused.stdout
+    home.done("up", "-c", "copy", "--rev", "2")
+    assert value_in(home, "copy") == "1"
+
+
 def test_up_has_a_running_source_save_its_changes_first(home, backups):
     home.done("up", "--rolling", "--backup-lag", "10m")
     cluster = Cluster("default")
