@@ -15,7 +15,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, cast
 
 from conclave.cluster.client.launch import launch
-from conclave.cluster.model.document import Progress, StatusDocument
+from conclave.cluster.model.document import HealthDocument, Progress, StatusDocument
 from conclave.cluster.model.hints import Hint, command
 from conclave.cluster.settings.variables import etcdctl_variables
 from conclave.tools.cli.framework.session import Session
@@ -34,12 +34,6 @@ if TYPE_CHECKING:
 
 
 LABEL_WIDTH = 28
-NEXT_COMMANDS = (
-    command("status"),
-    command("kill", "leader"),
-    command("logs", f=True),
-    command("down"),
-)
 
 
 @dataclass(slots=True)
@@ -118,7 +112,7 @@ def ready_lines(launch: Launch, status: StatusDocument, paint: Paint = PLAIN) ->
     variables = etcdctl_variables(status["endpoints"], status["tls"])
     endpoints = variables.pop("ETCDCTL_ENDPOINTS")
     tries = etcdctl_lines(runnable("etcdctl")) if find_program("etcdctl") else kv_lines(name)
-    steps = " · ".join(runnable_line(each, name) for each in NEXT_COMMANDS)
+    steps = " · ".join(runnable_line(each, name) for each in next_commands(status["health"]))
     env = runnable_line(command("env"), name)
     return [
         head,
@@ -128,6 +122,16 @@ def ready_lines(launch: Launch, status: StatusDocument, paint: Paint = PLAIN) ->
         *(f"  {line}" for line in tries),
         f"  next: {steps}",
     ]
+
+
+def next_commands(health: HealthDocument) -> list[Hint]:
+    """Commands to try. None of them loses the quorum."""
+    last = [command("logs", f=True), command("down")]
+    if health["state"] != "healthy":
+        return [command("health"), command("status"), *last]
+    if health["may_fail"]:
+        return [command("status"), command("kill", "leader"), *last]
+    return [command("status"), *last]
 
 
 def tls_lines(variables: Mapping[str, str]) -> list[str]:

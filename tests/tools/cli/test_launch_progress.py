@@ -8,7 +8,7 @@ import pytest
 
 from conclave.cluster.model.document import Progress
 from conclave.tools.cli.launch_progress import Launch, ready_lines, runnable, tilde, up_document
-from tests.support.status_document import status_document
+from tests.support.status_document import health_document, status_document
 
 START: list[Progress] = [
     {"phase": "zygote", "ms": 92.0},
@@ -61,6 +61,21 @@ def test_ready_lines_say_what_to_do_next(monkeypatch: pytest.MonkeyPatch, tmp_pa
     )
     assert lines[2] == "  etcdctl put greeting hello"
     assert lines[-1].startswith("  next: conclave status -c default · conclave kill leader -c")
+
+
+@pytest.mark.parametrize(
+    ("facts", "first"),
+    [
+        ({"may_fail": 0}, "status"),
+        ({"may_fail": 0, "state": "degraded"}, "health"),
+        ({"may_fail": 1, "state": "degraded"}, "health"),
+    ],
+)
+def test_only_a_healthy_cluster_that_tolerates_a_failure_is_offered_a_kill(facts, first) -> None:
+    lines = ready_lines(Launch(), status_document(health=health_document() | facts))
+
+    assert lines[-1].split(" · ")[0].endswith(f"conclave {first} -c default")
+    assert "kill" not in lines[-1]
 
 
 def test_ready_lines_use_conclave_kv_where_etcdctl_is_missing(monkeypatch, tmp_path) -> None:
