@@ -18,6 +18,7 @@ from conclave.cluster.services.stored import STORED, read_services
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session
 from conclave.tools.cli.recorded import is_name
+from conclave.tools.terminal.view.service_view import adding_again
 
 HOW_TO_TRACE = either(
     command("service.add", "NAME", trace=True, run="COMMAND"),
@@ -116,10 +117,7 @@ def _untraced(word: str, names: Sequence[str], stored: Mapping[str, ServiceSetti
     elif {"kube", "exec", "apiserver"} <= {*owner.run}:
         hint = then(command("kube.down"), command("kube.up", trace=True))
     else:
-        add = command("service.add", owner.name, trace=True)
-        hint = Hint(
-            then(command("service.rm", owner.name), add), " …, or trace = true in conclave.toml"
-        )
+        hint = adding_again(owner.name, "with --trace, or with trace = true in conclave.toml")
     return Failure(
         f"{word} is not traced", code=Exit.CONFLICT, hint=hint, data={"untraced": list(names)}
     )

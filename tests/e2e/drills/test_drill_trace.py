@@ -81,4 +81,5 @@ def test_drill_refuses_to_trace_a_service_that_runs_without_a_trace(
     ran = cluster.home("drill", "run", str(tmp_path / "idle.yaml"))
 
     assert ran.returncode != Exit.DONE
-    assert "conclave service add idle --trace" in ran.stderr
+    assert "find the command that added idle, then conclave service rm idle" in ran.stderr
+    assert "run that command with --trace" in ran.stderr

@@ -14,7 +14,7 @@ import msgspec
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.host.ownership import FILE_MODE
 from conclave.cluster.host.trace_file import TRACE, read_trace
-from conclave.cluster.model.hints import Hint, command, then
+from conclave.cluster.model.hints import Hint, command
 from conclave.cluster.model.trace import Record
 from conclave.tools.drill.explain.timeline import attaches
 from conclave.tools.drill.report.document import ServiceTrace
@@ -22,6 +22,7 @@ from conclave.tools.scenario.plan.service import ServicePlan
 from conclave.tools.scenario.run.cluster_values import ClusterValues
 from conclave.tools.scenario.run.secret import hidden
 from conclave.tools.scenario.secret.hiding import Hide
+from conclave.tools.terminal.view.service_view import adding_again
 from conclave.tools.terminal.view.trace_lines import record_document
 
 EARLIER_MS: Final = 30_000.0
@@ -133,4 +134,4 @@ def how_to_trace(name: str, plan: ServicePlan) -> Hint:
         )
     if plan.added:
         return Hint(f"set 'trace: true' for the service {name} in the drill")
-    return Hint(then(command("service.rm", name), command("service.add", name, trace=True)), " …")
+    return adding_again(name, "with --trace")

@@ -18,7 +18,7 @@ from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.model.capabilities import capabilities_of
 from conclave.cluster.model.document import ServiceDocument, StatusDocument, service_rows
 from conclave.cluster.model.errors import ClusterError, NoSuchNode, StartFailed, WaitTimeout
-from conclave.cluster.model.hints import Hint, command, then
+from conclave.cluster.model.hints import Hint, command
 from conclave.cluster.model.service_settings.settings import ServiceSettings
 from conclave.cluster.settings.variables import (
     kube_variables,
@@ -42,6 +42,7 @@ from conclave.tools.scenario.plan.service import (
     service_order,
     settings_of,
 )
+from conclave.tools.terminal.view.service_view import adding_again
 
 RECORD_MS: Final = 24 * 3_600_000
 """The supervisor ends a recording after a day if neither the drill nor its guardian does."""
@@ -104,10 +105,9 @@ def _require_traces(plans: Mapping[str, ServicePlan], status: StatusDocument) ->
             continue
         if plan.trace not in (None, rows[name].get("trace", False)):
             has = "without" if plan.trace else "with"
-            add = command("service.add", name, trace=plan.trace)
             raise BadDrill(
                 f"services.{name}.trace: the cluster already runs service {name} {has} tracing",
-                hint=Hint(then(command("service.rm", name), add), " …"),
+                hint=adding_again(name, "with --trace" if plan.trace else "without --trace"),
             )
 
 
@@ -169,7 +169,7 @@ def rows_of(plans: Mapping[str, ServicePlan], status: StatusDocument) -> dict[st
                 f"service {name!r} not found in the cluster",
                 hint=Hint(
                     f"add 'run' to the drill's service {name}, or start it: ",
-                    command("service.add"),
+                    command("service.add", name, run="COMMAND"),
                 ),
             )
     return {name: rows[name] for name in plans}

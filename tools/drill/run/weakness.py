@@ -23,7 +23,7 @@ from conclave.cluster.model.errors import (
     NoSuchNode,
     WaitTimeout,
 )
-from conclave.cluster.model.hints import Hint, command, then
+from conclave.cluster.model.hints import Hint, command, either
 from conclave.tools.drill.judge.symptom import Trial
 from conclave.tools.drill.judge.weakness import Finding, verdict
 from conclave.tools.drill.library.weakness import ANY_KEY, WEAKNESSES, Subject, cut_off
@@ -41,6 +41,7 @@ from conclave.tools.scenario.plan.step import Link, Step
 from conclave.tools.scenario.run.cluster_secrets import inherited_credentials, secrets_now
 from conclave.tools.scenario.run.cluster_values import ClusterValues
 from conclave.tools.scenario.run.consent import Consent
+from conclave.tools.terminal.view.service_view import adding_again
 
 CUT_MS: Final = 1_000.0
 """A probe that is answered within this time although the service is cut off does not use etcd."""
@@ -59,15 +60,15 @@ def subject_of(client: ClusterClient, service: str, allowed_ms: float) -> Subjec
     status = client.status()
     row = service_rows(status).get(service)
     if row is None:
+        add = command("service.add", service, run="COMMAND", probe="URL")
         raise NoSuchNode(
-            f"service {service!r} not found in the cluster", hint=command("service.add")
+            f"service {service!r} not found in the cluster", hint=either(command("service.ls"), add)
         )
     keys = {*row.get("promises", []), *(["probe"] if row["available"] is not None else [])}
     if not keys:
-        add = command("service.add", service, probe="URL")
         raise BadRequest(
             f"service {service} has no probe to measure its availability",
-            hint=Hint(then(command("service.rm", service), add), " …"),
+            hint=adding_again(service, "with --probe URL"),
         )
     keys |= {"replicas"} if len(row.get("replicas", [])) > 1 else set()
     lease_ms = 1e3 * max((lease.grantedTTL for lease in user_leases(client)), default=0)

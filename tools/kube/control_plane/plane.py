@@ -41,6 +41,7 @@ from conclave.tools.kube.control_plane.part import (
 from conclave.tools.kube.control_plane.programs import Program
 from conclave.tools.own_program import CLI_MODULE, conclave_command
 from conclave.tools.settings.service_declaration import build_settings
+from conclave.tools.terminal.view.service_view import adding_again
 
 NAMES: Final = (*PARTS, FAKE_NODES)
 FAKE_NODES_MODULE: Final = "conclave.tools.kube.fake_nodes"
@@ -122,7 +123,7 @@ def start(client: ClusterClient, status: StatusDocument, wanted: Wanted) -> Iter
     if foreign := [name for name in NAMES if name in known and name not in commands]:
         raise Conflict(
             f"service {foreign[0]} already exists and is not a control-plane component",
-            hint=then(command("service.rm", foreign[0]), "add it under another name"),
+            hint=adding_again(foreign[0], "with another name"),
         )
     if APISERVER.name in known:
         _check_flags(commands[APISERVER.name], wanted, remembered(files, wanted))

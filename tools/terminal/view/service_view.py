@@ -6,6 +6,7 @@ from collections.abc import Mapping, Sequence
 from itertools import compress
 from typing import TYPE_CHECKING
 
+from conclave.cluster.model.hints import Hint, command, then
 from conclave.tools.terminal.view.colour import PLAIN, Paint
 from conclave.tools.terminal.view.table import printable
 from conclave.tools.terminal.view.titled_table import titled_table
@@ -94,3 +95,12 @@ def _probe(service: ServiceDocument, paint: Paint) -> str:
     return (
         "ok" if service["available"] else paint(printable(service["outages"][-1]["error"]), "red")
     )
+
+
+def adding_again(name: str, change: str) -> Hint:
+    """The hint to add a service again with a change, such as `with --trace`.
+
+    `service rm` forgets the service's command and options, so the user needs them first.
+    """
+    find = f"find the command that added {name}"
+    return then(find, command("service.rm", name), f"run that command {change}")

@@ -81,7 +81,11 @@ def test_lines_and_since_choose_the_last_requests(run: RunConclave, stopped: Pat
 @pytest.mark.parametrize(
     ("name", "code", "hint"),
     [
-        ("plain", Exit.CONFLICT, "conclave service add plain --trace"),
+        (
+            "plain",
+            Exit.CONFLICT,
+            "find the command that added plain, then conclave service rm",
+        ),
         ("shop", Exit.CONFLICT, "conclave env --for container --trace shop"),
         ("../nothing", Exit.NOT_RUNNING, "conclave trace app-1 app-2"),
     ],
