@@ -235,7 +235,8 @@ class ManagementSocket:
             if node["name"] == name:
                 return node
         names = [node["name"] for node in nodes]
-        raise NoSuchNode(f"node {name!r} not found", data={"selector": name, "nodes": names})
+        data = {"selector": name, "nodes": names}
+        raise NoSuchNode(f"node {name!r} not found", hint=command("status"), data=data)
 
     def _rpc(self, request: Request, response: Responder) -> None:
         envelope = decode(request.body, Envelope, "the request")

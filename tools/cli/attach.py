@@ -18,7 +18,7 @@ from conclave.cluster.directories.known_clusters import describe, stored_capabil
 from conclave.cluster.host import exit_message, systemd
 from conclave.cluster.model.document import EVENT_SNAPSHOT
 from conclave.cluster.model.errors import ClusterError, NotRunning
-from conclave.cluster.model.hints import Hint, command
+from conclave.cluster.model.hints import command, either
 from conclave.tools.cli.framework.exit import Failure
 from conclave.tools.cli.framework.session import Session, encode
 from conclave.tools.terminal.signals import Terminated
@@ -85,7 +85,7 @@ def show_until_end(session: Session, client: ClusterClient) -> None:
         raise Failure(
             "the supervisor exited unexpectedly",
             cause=cause,
-            hint=Hint(command("up"), ", ", command("doctor")),
+            hint=either(command("up"), command("doctor")),
         )
 
 

@@ -14,7 +14,7 @@ from conclave.cluster.client.client import SERVICE_MS
 from conclave.cluster.directories.known_clusters import describe
 from conclave.cluster.model.document import service_rows
 from conclave.cluster.model.errors import BadRequest, ClusterError, Conflict
-from conclave.cluster.model.hints import Hint, command
+from conclave.cluster.model.hints import Hint, command, then
 from conclave.cluster.model.service_settings.command import SHELL_VARIABLES, command_text
 from conclave.cluster.model.service_settings.settings import ServiceSettings, start_order
 from conclave.cluster.model.service_settings.validation import validate
@@ -81,7 +81,7 @@ def start_services(
         running = name in rows and rows[name]["state"] not in DOWN_WORDS
         other = difference(settings, before) if settings and before and not launched else ""
         if other and running:
-            renew = Hint(command("service.rm", name), ", ", command("up")).on(client.name)
+            renew = then(command("service.rm", name), command("up")).on(client.name)
             session.note(f" ! service {name} {other}; to replace it: {renew}")
             continue
         try:

@@ -167,6 +167,7 @@ def test_unknown_node_in_a_path_has_the_same_code(daemon: Daemon, target: str) -
     status, content = ask(daemon, "GET", target)
 
     assert (status, json.loads(content)["error"]["code"]) == (404, "no-such-node")
+    assert json.loads(content)["error"]["hint"].startswith("conclave status -c ")
 
 
 def test_hint_of_an_error_names_the_cluster(daemon: Daemon) -> None:

@@ -11,6 +11,7 @@ from tests.sequences.operations.shell import Violation
     [
         ("conclave down, then conclave up", ["conclave down", "conclave up"]),
         ("conclave replace n2, or conclave remove n2", ["conclave replace n2"]),
+        ("conclave up, or conclave ls", ["conclave up"]),
         ("conclave up, conclave ls", ["conclave up"]),
         ("free space or repair the disk, then run the command again", ["conclave add"]),
         ("run the command again with --user root", ["conclave add --user root"]),

@@ -90,6 +90,12 @@ def test_usage_error_names_the_cluster_of_the_option(run: RunConclave) -> None:
     assert hint_of(run, "down n1 -c prod").endswith("for a node: conclave stop n1 -c prod")
 
 
+def test_argument_of_down_leads_to_commands_with_a_cluster(run: RunConclave) -> None:
+    assert hint_of(run, "down b") == (
+        "for a cluster: conclave down -c b; for a node: conclave stop b -c default"
+    )
+
+
 @pytest.mark.parametrize("line", ["health", "status", "logs", "events", "kv get a", "restart n1"])
 def test_unknown_name_leads_to_the_list_and_to_connect(run: RunConclave, line: str) -> None:
     error = error_of(run(*line.split(), "-c", "prod", "--json"))
@@ -101,11 +107,11 @@ def test_unknown_name_leads_to_the_list_and_to_connect(run: RunConclave, line: s
 def test_stopped_cluster_leads_to_up(run: RunConclave) -> None:
     store("prod")
 
-    assert hint_of(run, "health -c prod") == "conclave up -c prod, conclave ls"
+    assert hint_of(run, "health -c prod") == "conclave up -c prod, or conclave ls"
 
 
 def test_new_user_is_led_to_up(run: RunConclave) -> None:
-    assert hint_of(run, "status") == "conclave up -c default, conclave ls"
+    assert hint_of(run, "status") == "conclave up -c default, or conclave ls"
 
 
 def test_user_of_other_clusters_is_led_to_their_list(run: RunConclave) -> None:

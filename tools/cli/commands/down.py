@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from shlex import quote
 
 import click
@@ -53,13 +54,14 @@ def down_command(
     scheduled backups lack writes.
     """
     if extra := click.get_current_context().args:
-        name = extra[0]
+        name, cluster = extra[0], "NAME"
+        with suppress(Failure):  # several clusters run
+            cluster = chosen_name(session)
+        stop = command("stop", name).on(cluster)
         raise Failure(
             f"down takes no arguments, got {quote(name)}",
             code=Exit.USAGE,
-            hint=Hint(
-                "for a cluster: ", command("down", c=name), "; for a node: ", command("stop", name)
-            ),
+            hint=Hint("for a cluster: ", command("down", c=name), "; for a node: ", stop),
         )
     if wipe and not every and session.cluster is None:
         session.require_settings()  # they may name the cluster

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from conclave.cluster.model.hints import again
 from conclave.node.client.position import HistoryChanged, Position, describe_skip
 from conclave.node.proto import rpc
 from conclave.tools.cli import kv_output
@@ -364,7 +365,7 @@ def watch_failure(reason: str, compact_revision: int) -> Failure:
             f"{WATCH_ENDED}: revisions before {compact_revision} have been compacted",
             code=Exit.CONFLICT,
             cause=reason or "a compaction, a recovery or a restore has removed that history",
-            hint=f"--rev {compact_revision}",
+            hint=again(rev=compact_revision),
             data={"compact_revision": compact_revision},
         )
     return Failure(WATCH_ENDED, cause=reason)

@@ -16,7 +16,7 @@ from conclave.cluster.directories.known_clusters import known_clusters, recorded
 from conclave.cluster.host.refusal import KNOWN, limit_behind, refusal
 from conclave.cluster.host.stack_trace import log_excerpt
 from conclave.cluster.model.errors import ClusterError, NotRunning, Unreachable
-from conclave.cluster.model.hints import Hint, command, separated
+from conclave.cluster.model.hints import Hint, command, either, separated
 from conclave.tools.cli.framework.chosen_cluster import DEFAULT
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import DEBUG, Session, discard, write, write_bytes
@@ -126,7 +126,7 @@ def absence_failure(name: str, cause: str, data: Mapping[str, object] | None = N
         is_known = name in names or recorded_directory(name) is not None
         is_first_use = name == DEFAULT and not names
         if is_known or is_first_use:
-            hint = Hint(command("up"), ", ", command("ls"))
+            hint = either(command("up"), command("ls"))
         else:
             external = Hint("for an external etcd: ", command("connect", endpoints="URL"))
             local = Hint("for a new, empty cluster: ", command("up"))

@@ -217,7 +217,7 @@ def test_watch_before_a_compaction_names_the_revision_to_take(
 
     result = filled("watch", "b", "--rev", "2", "--json", code=Exit.CONFLICT)
 
-    assert error_of(result)["hint"] == "--rev 5"
+    assert error_of(result)["hint"] == "run the command again with --rev 5"
 
 
 @pytest.mark.parametrize(
