@@ -162,7 +162,7 @@ SPECIAL = {
     "__getitem__": "cluster[nodes] -> NodeHandle",
     "__iter__": "for node in cluster",
 }
-"""Operators, by the method that defines them."""
+"""The operators of `Cluster`, by the method that defines them."""
 TEXTS = {
     "__iter__": "All nodes.",
     "name": "Cluster name.",
@@ -238,7 +238,7 @@ def public_members(kind: type) -> dict[str, Any]:
     return {
         name: member
         for name, member in found.items()
-        if (name in SPECIAL or not name.startswith("_"))
+        if ((name in SPECIAL and kind is Cluster) or not name.startswith("_"))
         and (callable(member) or isinstance(member, property | classmethod))
     }
 

@@ -21,6 +21,10 @@ def test_page_has_every_name_of_the_package() -> None:
     assert [name for name in conclave._HOME if f"`{name}" not in text and name != "drill"] == []
 
 
+def test_only_the_cluster_has_the_row_of_its_iteration() -> None:
+    assert page().count("`for node in cluster`") == 1
+
+
 @pytest.mark.e2e
 @pytest.mark.parametrize(
     ("title", "printed"), list(zip(EXAMPLES, PRINTED, strict=True)), ids=PRINTED

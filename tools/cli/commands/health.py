@@ -28,7 +28,8 @@ def health_command(ctx: click.Context, /, **options: Any) -> None:
 
     The exit code is 0 if the cluster is healthy, 5 if it is degraded, and 6 if it is unavailable. A
     degraded cluster still serves requests, but a member is unhealthy, a link is cut, an alarm is
-    active or a backup is overdue. An expired certificate makes the cluster unavailable.
+    active or a backup is overdue. An expired certificate makes a local cluster unavailable, and a
+    connected one degraded.
 
     If the supervisor knows the cause, such as a slow disk, it is printed below the reasons.
     `conclave diagnose` looks for one.
