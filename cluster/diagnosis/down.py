@@ -8,6 +8,7 @@ from typing import Final
 from conclave.cluster.diagnosis.disk import failure_at_exit
 from conclave.cluster.diagnosis.finding import OUTAGE_MS, Finding, rendered
 from conclave.cluster.diagnosis.signals import Member, Signals
+from conclave.cluster.model.external import ETCDCTL
 from conclave.cluster.model.hints import command
 from conclave.wording import format_measured
 
@@ -106,7 +107,8 @@ def _starting(seen: Signals, member: Member) -> Finding:
         details={"kind": "starting"},
         next=own_step
         if measured.runs_members
-        else f"start {name}, or read its log. If it was added by mistake: etcdctl member remove",
+        else f"start {name}, or read its log. If it was added by mistake: "
+        f"{ETCDCTL} member remove ID",
         weight_ms=OUTAGE_MS / 2,
     )
 

@@ -14,6 +14,7 @@ from conclave.cluster.diagnosis.signals import Signals
 from conclave.cluster.diagnosis.undecided import EXPLANATIONS
 from conclave.cluster.model.diagnosis import CauseKind
 from conclave.cluster.model.document import HealthReason
+from conclave.cluster.model.external import ETCDCTL
 from conclave.cluster.model.hints import Hint, command
 
 SYMPTOMS: Final = frozenset(
@@ -84,7 +85,7 @@ def _finding(seen: Signals, reason: HealthReason) -> Finding:
             text=f"The {reason['text']}. It may never have started.",
             details={"kind": "starting", "code": reason["code"]},
             next="start it with the settings that etcdctl member add printed, or remove it with "
-            "etcdctl member remove",
+            f"{ETCDCTL} member remove ID",
             weight_ms=OUTAGE_MS / 2,
         )
     is_symptom = _is_symptom(seen, reason)

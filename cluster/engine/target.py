@@ -38,7 +38,7 @@ from conclave.cluster.engine.target_access import DrillLock, TargetAccess
 from conclave.cluster.faults.fault import InjectedFault, PauseFault
 from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.model.errors import BadRequest, StartFailed, Unsafe
-from conclave.cluster.model.external import NOT_ON_TARGETS
+from conclave.cluster.model.external import ETCDCTL, NOT_ON_TARGETS
 from conclave.cluster.model.hints import command
 from conclave.cluster.model.state import State
 from conclave.cluster.observe.login import Login, Session
@@ -220,7 +220,7 @@ class TargetEngine(ExternalEngine[TargetCluster]):
             return self._access.log_in()
         except ClientError as error:
             text = f"failed to authenticate as etcd user {self._cluster.user!r}: {error}"
-            raise StartFailed(text, hint="etcdctl --user NAME auth status") from error
+            raise StartFailed(text, hint=f"{ETCDCTL} --user NAME auth status") from error
 
     def client_url(self, name: str) -> str:
         """The member's own address."""

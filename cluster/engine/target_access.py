@@ -13,6 +13,7 @@ from typing import Final, TypeVar
 
 from conclave.cluster.client.permission import LOCK_KEY, OWN_KEYS, Permission
 from conclave.cluster.model.errors import StartFailed, Unsafe
+from conclave.cluster.model.external import ETCDCTL
 from conclave.node.client.etcd_client import CallFailed, ClientError, EtcdClient
 from conclave.node.machine.interval import prefix_range
 from conclave.node.proto import rpc
@@ -105,7 +106,7 @@ class DrillLock:
         except ClientError as error:
             raise StartFailed(
                 f"cannot write {LOCK_KEY.decode()}: {error}",
-                hint="etcdctl role grant-permission ROLE --prefix readwrite drill/",
+                hint=f"{ETCDCTL} role grant-permission ROLE --prefix readwrite drill/",
             ) from error
         if self.rival:
             self.release()

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 
 from conclave.cluster.model.document import LostDisks
 from conclave.cluster.model.errors import BadRequest, ClusterError, Conflict
-from conclave.cluster.model.hints import command
+from conclave.cluster.model.hints import command, then
 from conclave.cluster.resources import aside
 from conclave.cluster.settings.config import ClusterPaths, Identity
 from conclave.cluster.supervisor.supervisor import Supervisor
@@ -66,6 +66,9 @@ class DiskLoss:
         if not nodes.lacks_quorum or sum(map(self._has_store, voters)) >= nodes.quorum_needed:
             lacking = (node.name for node in nodes if not self._has_store(node.name))
             repair = command("replace", *lacking)
+            if nodes.lacks_quorum:
+                down = (name for name in voters if not nodes[name].live and self._has_store(name))
+                repair = then(command("start", *down), repair)
         elif taken and taken.has_every_write(voters):
             repair = command("snapshot.restore", str(taken.place))
         else:

@@ -16,13 +16,15 @@ from conclave.cluster.model.node_choice import without_objected
 if TYPE_CHECKING:
     from conclave.cluster.model.document import StatusDocument
 
+ETCDCTL: Final = "etcdctl --endpoints URL"
+"""For hints. Without endpoints, a pasted command would reach any etcd at port 2379."""
 MEMBERS: Final = "conclave does not manage the members of an external etcd"
 DATA: Final = "an external etcd has no saved states"
 RECONFIGURATION: Final = "follow 'Runtime reconfiguration' in etcd's operations guide"
 RECOVERY: Final = "follow 'Disaster recovery' in etcd's operations guide (etcdutl snapshot restore)"
 PROCEDURES: Final[Mapping[str, tuple[str, Hint]]] = {
     **{
-        verb: (MEMBERS, Hint(f"{RECONFIGURATION} (etcdctl member {verb})"))
+        verb: (MEMBERS, Hint(f"{RECONFIGURATION} ({ETCDCTL} member {verb})"))
         for verb in ("add", "promote", "remove")
     },
     "reconfigure": (MEMBERS, then("change their flags", command("restart", "all", rolling=True))),

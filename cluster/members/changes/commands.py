@@ -26,6 +26,7 @@ from conclave.cluster.methods.members import Authenticated
 from conclave.cluster.methods.nodes import Defrag
 from conclave.cluster.model.document import Affected
 from conclave.cluster.model.errors import ClusterError, Conflict
+from conclave.cluster.model.external import ETCDCTL
 from conclave.cluster.model.hints import Hint, again, command, either, then
 from conclave.cluster.operations.requests import CALL_S, Requests, deadline_after
 from conclave.cluster.operations.turns import Turns
@@ -294,7 +295,7 @@ class MemberCommands:
         allowed."""
         for member_id in [each for each in members if members[each] and each != own_id]:
             name = self._supervisor.nodes.name_of(member_id)
-            hint = Hint(f"etcdctl member remove {member_id:x}")
+            hint = Hint(f"{ETCDCTL} member remove {member_id:x}")
             if name:
                 hint = either(command("promote", name), command("remove", name))
             raise Conflict(

@@ -8,7 +8,7 @@ from __future__ import annotations
 from math import ceil
 from typing import Final
 
-from conclave.cluster.model.external import RECOVERY
+from conclave.cluster.model.external import ETCDCTL, RECOVERY
 from conclave.cluster.model.hints import (
     DEFRAG,
     FREE_SPACE_HINT,
@@ -19,13 +19,14 @@ from conclave.cluster.model.hints import (
     then,
 )
 from conclave.cluster.model.repair import NextStep
-from conclave.cluster.repair.plan.choice import Step
+from conclave.cluster.repair.plan.choice import Step, next_steps
 from conclave.cluster.repair.plan.situation import Situation, Space
+from conclave.wording import listed
 
 GUIDE: Final = "as in 'Maintenance' in etcd's operations guide"
 REPLACEMENT: Final = (
-    "once all other members run, stop it, remove it with etcdctl member remove, and add it again "
-    "without its data"
+    f"once all other members run, stop it, remove it with {ETCDCTL} member remove ID, and add it "
+    "again without its data"
 )
 
 
@@ -71,7 +72,10 @@ def _for_members(step: Step, now: Situation) -> Hint:
     concerned = [each for each in now.members if step.node is None or each.name == step.node]
     is_managed = not any(each.unmanaged for each in concerned)
     if is_managed and now.allows_maintenance:
-        return command(step.action, step.node) if step.node else command(step.action)
+        own = command(step.action, step.node) if step.node else command(step.action)
+        if step.action == "replace" and step.obstacle:
+            return then(_return_of_voters(now), own)
+        return own
     if step.action == "start":
         return Hint(f"read the log of {step.node} on its machine, then start it")
     if step.action == "replace":
@@ -79,9 +83,22 @@ def _for_members(step: Step, now: Situation) -> Hint:
     return Hint(RECOVERY)
 
 
+def _return_of_voters(now: Situation) -> Hint:
+    """What brings back the voters that are down or paused. A replacement may need their votes."""
+    voters = [each.name for each in now.voters]
+    starts = {e.node: e for e in next_steps(now) if e.action == "start" and e.node in voters}
+    possible = [name for name in voters if name in starts and not starts[name].obstacle]
+    blocked = [name for name in voters if name in starts and starts[name].obstacle]
+    return then(
+        *(each.advice for each in now.voters if each.condition == "away"),
+        command("start", *possible) if possible else None,
+        f"bring {listed(blocked)} back" if blocked else None,
+    )
+
+
 def _for_transfer(step: Step, now: Situation) -> Hint:
     if not now.allows_maintenance:
-        return Hint("etcdctl move-leader ID, with its ID from etcdctl member list")
+        return Hint(f"{ETCDCTL} move-leader ID, with its ID from {ETCDCTL} member list")
     if step.successor:
         return command("transfer", step.successor)
     return command("transfer")
@@ -89,7 +106,7 @@ def _for_transfer(step: Step, now: Situation) -> Hint:
 
 def _for_alarm(now: Situation) -> Hint:
     if not now.allows_maintenance:
-        return Hint("etcdctl alarm disarm")
+        return Hint(f"{ETCDCTL} alarm disarm")
     return command("alarm.disarm", force=now.has_corrupt_alarm)  # CORRUPT stays without it
 
 
@@ -128,7 +145,9 @@ def _with_disarming(hint: Hint, space: Space, now: Situation) -> Hint:
     if not space.has_alarm:
         return hint
     if not now.allows_maintenance:
-        return then(hint, "etcdctl alarm disarm")
+        return then(hint, f"{ETCDCTL} alarm disarm")
+    if not hint.commands:
+        return then(hint, command("alarm.disarm"))
     return separated(" && ", hint, command("alarm.disarm"))
 
 

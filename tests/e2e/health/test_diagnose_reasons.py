@@ -48,7 +48,7 @@ def test_voter_that_was_added_and_never_started_is_a_cause(home, engine):
 
     for found in (own, outside):
         (absent,) = (e for e in found["causes"] if e["details"].get("kind") == "starting")
-        assert "etcdctl member remove" in absent["next"]
+        assert "etcdctl --endpoints URL member remove" in absent["next"]
 
 
 @pytest.mark.long

@@ -269,7 +269,7 @@ def test_member_of_another_program_counts(cluster: LiveCluster) -> None:
     refused = cluster.home("replace", "n2", "-c", cluster.name)
     assert refused.returncode == Exit.CONFLICT
     assert "only one learner is allowed at a time" in refused.stderr
-    assert "etcdctl member remove" in refused.stderr
+    assert "etcdctl --endpoints URL member remove" in refused.stderr
     assert cluster.status()["quorum"] == {"needed": 2, "up": 3, "voters": 3}
 
     found = re.search(r"(?<=member remove )[0-9a-f]+", refused.stderr)

@@ -80,6 +80,17 @@ def test_each_step_is_shown_before_it_is_performed(home):
     assert "CURRENT" in events(client, "repair.started")[-1]["evidence"]
 
 
+def test_hints_for_a_lost_disk_bring_the_quorum_back_first(home):
+    up(home)
+    home.done("kill", "n2")
+    steps = "conclave start n2 -c default, then conclave replace n3 -c default"
+
+    assert home.document("kill", "n3", "--lose-disk")["lost_disks"]["next"] == steps
+    assert f"try: {steps}\n" in home("health").stdout
+    home.done("start", "n2")
+    home.done("replace", "n3")
+
+
 def test_lost_quorum_is_left_to_a_person(home):
     client = up(home)
     home.done("kill", "n1", "n2", "--lose-disk")

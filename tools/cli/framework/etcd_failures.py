@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.model.errors import USER_NAME_EMPTY, ClusterError
-from conclave.cluster.model.hints import FREE_SPACE_HINT, NOSPACE, Hint, command
+from conclave.cluster.model.hints import FREE_SPACE_HINT, NOSPACE, Hint, command, then
 from conclave.tools.cli.framework.exit import Exit, Failure
 
 DEADLINE_EXCEEDED = 4
@@ -14,7 +14,9 @@ UNAVAILABLE = 14
 """gRPC status codes. They are defined here, because importing the codec would be slow."""
 HEALTH_MS = 2_000
 SHOW_STATUS = command("status")
-FREE_SPACE_THERE = "run etcdctl compact REVISION, defrag and alarm disarm with those endpoints"
+FREE_SPACE_THERE = then(
+    *(f"etcdctl --endpoints URL {each}" for each in ("compact REVISION", "defrag", "alarm disarm"))
+)
 
 
 def call_failure(
@@ -41,7 +43,8 @@ def call_failure(
     if text.endswith(USER_NAME_EMPTY):
         return Failure(text, hint=f"{login} NAME[:PASSWORD]", data=data)
     if text.endswith("database space exceeded"):
-        remedy = FREE_SPACE_THERE if external else FREE_SPACE_HINT
+        # A connected cluster that permits a write also permits a repair.
+        remedy = FREE_SPACE_THERE if external and not cluster else FREE_SPACE_HINT
         return Failure(text, cause=NOSPACE, hint=remedy, data=data)
     return Failure(text, data=data)
 

@@ -10,6 +10,7 @@ from conclave.cluster.members.rules.inspection import Inspection, Store
 from conclave.cluster.members.rules.member import Condition, Member
 from conclave.cluster.methods.table import refused_in
 from conclave.cluster.model.capabilities import MAINTAINED, OBSERVED
+from conclave.cluster.model.hints import command
 from conclave.cluster.repair.plan.choice import next_steps
 from conclave.cluster.repair.plan.hints import Hints
 from conclave.cluster.repair.plan.situation import (
@@ -205,3 +206,32 @@ def test_changed_history_leaves_every_step_to_a_person():
     assert steps_of(now) == "(examine), (start n3), (compact)"
     assert [Hints(now, "prod").of(each) for each in next_steps(now)[:2]] == ["accept", "accept"]
     assert steps_of(situation("foreign lost healthy", history_change=change)) == "(recover)"
+
+
+@pytest.mark.parametrize(
+    ("conditions", "hint"),
+    [
+        ("away down lost", "conclave start n2 -c a, then conclave replace n3 -c a"),
+        ("down down lost", "conclave start n1 n2 -c a, then conclave replace n3 -c a"),
+        ("away unseen lost", "bring n2 back, then conclave replace n3 -c a"),
+        ("healthy down lost healthy healthy", "conclave replace n3 -c a"),
+    ],
+)
+def test_hint_of_a_replacement_begins_with_the_members_that_it_waits_for(conditions, hint):
+    now = situation(conditions)
+
+    assert Hints(now, "a").of(next_steps(now)[-1]) == hint
+
+
+def test_paused_member_is_resumed_before_a_replacement():
+    first, second, third = situation("away away lost").members
+    members = [first, replace(second, advice=command("resume", "n2")), third]
+    (step,) = next_steps(now := Situation(members=members, serves=False))
+
+    assert Hints(now, "a").of(step) == "conclave resume n2 -c a, then conclave replace n3 -c a"
+
+
+def test_prose_is_not_joined_to_a_command_as_in_a_shell():
+    (step,) = next_steps(now := situation(space=space("keys", has_alarm=True), runs_members=False))
+
+    assert "on each member, then conclave alarm disarm -c a;" in Hints(now, "a").of(step)
