@@ -173,6 +173,8 @@ class Keyspace(Struct, frozen=True, kw_only=True):
     """As `prefixes`, for the values that were replaced or deleted since the last compaction."""
     history_keys: dict[str, int] = {}
     """The single keys that have a notable part of it, the largest first."""
+    replaced_bytes: int = 0
+    """The part of the history that was read. It is no estimate, but may be far from all."""
     origins: dict[str, Origin] = {}
     """For the prefixes of the keys and of their history."""
 

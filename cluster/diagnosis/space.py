@@ -11,8 +11,9 @@ from msgspec.structs import asdict
 from conclave.cluster.diagnosis.finding import OUTAGE_MS, Finding, percent, rendered
 from conclave.cluster.diagnosis.sample import Keyspace, Measurements, MemberSample
 from conclave.cluster.diagnosis.signals import Member, Signals
+from conclave.cluster.model.diagnosis import Cause
 from conclave.cluster.model.hints import command
-from conclave.wording import format_duration, format_size, listed
+from conclave.wording import format_duration, format_size, listed, noun_for
 
 NEARLY_FULL: Final = 0.8
 """From this fraction of the quota, a database counts whether or not it grows."""
@@ -25,6 +26,8 @@ STORED_PER_BYTE: Final = 2.2
 STORED_PER_KEY: Final = 250
 """The most space that present keys take. etcd's pages can be half empty, and conclave's nodes store
 small values twice."""
+REQUEST_BYTES_MAX: Final = 3 << 19
+"""etcd's default for --max-request-bytes."""
 PREFIXES_MAX: Final = 3
 NOTABLE_HISTORY: Final = 0.1
 """From this fraction of the used space, the history is named although the keys are larger."""
@@ -64,13 +67,38 @@ def find(seen: Signals, earlier: Sequence[Finding]) -> Iterator[Finding]:
         left = format_duration(1e3 * left_s)
         text += f" It grows by {format_size(growth)} a second, and is full in {left}."
     if has_alarm and _fullness(last) < NEARLY_FULL:
-        contents, details = (
-            "It stays until it is disarmed, although there is room.",
-            {"kind": "alarm"},
-        )
+        contents, details = _below_quota(seen.measured, last, evidence)
     else:
         contents, details = _contents(seen.measured, last, evidence)
     yield _finding(seen, f"{text} {contents}", evidence, details, has_alarm=has_alarm)
+
+
+def needs_keys(cause: Cause) -> bool:
+    """Whether a survey of the keys would decide what a cause calls for."""
+    if cause["cause"] != "space":
+        return False
+    kind = cause["details"].get("kind")
+    return kind is None or (kind == "alarm" and _is_tight(cause["evidence"]))
+
+
+def _is_tight(evidence: Mapping[str, float]) -> bool:
+    """Whether one large write may not fit. Below `NEARLY_FULL`, that takes a quota of a few MiB."""
+    size, quota = evidence["database_bytes"], evidence["quota_bytes"]
+    return size >= HALF_FULL * quota and quota - size < REQUEST_BYTES_MAX
+
+
+def _below_quota(
+    measured: Measurements, last: MemberSample, evidence: dict[str, float]
+) -> tuple[str, dict[str, Any]]:
+    """The alarm is active, although the database is not nearly full."""
+    stays = "It stays until it is disarmed"
+    if not _is_tight(evidence):
+        return f"{stays}, although there is room.", {"kind": "alarm"}
+    text, details = _contents(measured, last, evidence)
+    if details.get("kind") in ("history", "fragmentation"):
+        return text, details
+    room = format_size(last.quota_bytes - last.database_bytes)
+    return f"{stays}. A write of more than {room} needs a larger quota.", {"kind": "alarm"}
 
 
 def _sized(member: Member) -> list[MemberSample]:
@@ -91,7 +119,11 @@ def _contents(
         return text, {"kind": "fragmentation"}
     if keyspace is None:
         return "Its keys were not read.", {}
-    history = max(0.0, used - STORED_PER_BYTE * keyspace.bytes - STORED_PER_KEY * keyspace.keys)
+    # The history is at least the space that the present keys cannot occupy, and at least the old
+    # values that were read. Those may be stored compressed.
+    unexplained = used - STORED_PER_BYTE * keyspace.bytes - STORED_PER_KEY * keyspace.keys
+    replaced = min(keyspace.replaced_bytes, used - keyspace.bytes)
+    history = max(0.0, unexplained, replaced)
     evidence.update(keys_count=keyspace.keys, keys_bytes=keyspace.bytes, history_bytes=history)
     holders = "1 key holds" if keyspace.keys == 1 else f"{keyspace.keys} keys hold"
     size = format_size(keyspace.bytes)
@@ -103,12 +135,12 @@ def _contents(
     writers = _largest(keyspace, keyspace.history)
     if single := [repr(key) for key in keyspace.history_keys if key not in keyspace.history]:
         writers += f", above all in {listed(single[:PREFIXES_MAX])}"
-    # The size of the history cannot be read. It is the space that the present keys cannot occupy.
     if history > used / 3:
-        if keyspace.revisions is not None and keyspace.revisions <= 1:
+        if keyspace.revisions is not None and keyspace.revisions <= 1 and replaced <= used / 3:
             text = f"{keys}. The rest was compacted, but is not returned yet."
             return text, {"kind": "fragmentation", **details}
-        count = f" from {keyspace.revisions} revisions" if keyspace.revisions else ""
+        revisions = keyspace.revisions
+        count = f" from {revisions} {noun_for(revisions, 'revision')}" if revisions else ""
         text = (
             f"{keys}. At least {format_size(history)} are history{count}, which was not compacted."
         )

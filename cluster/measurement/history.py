@@ -38,6 +38,8 @@ class Written:
     """Its values in the latest revisions."""
     compacted_version: int | None = None
     """Its version at the last compaction; None = it was not read."""
+    compacted_bytes: int = 0
+    """Its value at the last compaction, if that was read."""
 
     def history_bytes(self, oldest: int) -> int:
         """Its values since the revision `oldest`, except the present one."""
@@ -80,7 +82,7 @@ class Writes:
 
     def to_check(self, oldest: int) -> list[Written]:
         """The older keys that may have the most history, the first one first."""
-        found = (e for e in self._keys.values() if e.create_revision < oldest < e.mod_revision)
+        found = (e for e in self._keys.values() if e.create_revision <= oldest < e.mod_revision)
         return nlargest(
             CHECKED_KEYS, found, key=lambda e: e.size * min(e.version, e.mod_revision - oldest)
         )
@@ -89,6 +91,14 @@ class Writes:
         """The bytes of history by key."""
         found = ((key, each.history_bytes(oldest)) for key, each in self._keys.items())
         return {key: size for key, size in found if size > 0}
+
+    def replaced_bytes(self) -> int:
+        """The size of the values that were read, and are no longer present."""
+        return sum(
+            max(0, each.watched_bytes + each.compacted_bytes - each.present_bytes)
+            for each in self._keys.values()
+            if len(each.key) != PREFIX_BYTES_MAX  # else it may stand for several long keys
+        )
 
     def example(self, prefix: bytes, oldest: int | None) -> Written | None:
         """The key below a prefix with the most history, or without `oldest` the largest one."""

@@ -79,6 +79,7 @@ async def survey_keyspace(reader: Reader, seconds_max: float = 5.0) -> Keyspace 
         is_estimate=strata.is_estimate,
         history={printable(prefix): size for prefix, size in history.items()},
         history_keys={printable(key): size for key, size in rewritten.items()},
+        replaced_bytes=reads.writes.replaced_bytes(),
         origins={printable(prefix): origin for prefix, origin in origins.items()},
     )
 
@@ -190,21 +191,19 @@ class _Reads:
             self.writes.note_deletions(deletions)
 
     async def check_versions(self) -> None:
-        """Read the versions that the most rewritten keys had at the last compaction."""
+        """Read the values that the most rewritten keys had at the last compaction."""
         end = self._bytes + CHECKED_BYTES_MAX
         for each in self.writes.to_check(self.oldest):
             if self._bytes >= end:
                 return
-            pair = await self.value(each.key, self.oldest, keys_only=True)
-            each.compacted_version = pair.version if pair else None
-            self._bytes += each.size  # the member has read it
+            if pair := await self.value(each.key, self.oldest):
+                each.compacted_version = pair.version
+                each.compacted_bytes = len(pair.key) + len(pair.value)
 
-    async def value(
-        self, key: bytes, revision: int, *, keys_only: bool = False
-    ) -> kv_pb2.KeyValue | None:
+    async def value(self, key: bytes, revision: int) -> kv_pb2.KeyValue | None:
         """One key at a revision, or at the last compaction if that is later."""
         revision = max(revision, self.oldest) if self.oldest else 0
-        request = rpc.RangeRequest(key=key, revision=revision, keys_only=keys_only)
+        request = rpc.RangeRequest(key=key, revision=revision)
         return next(iter((await self._range(request)).kvs), None)
 
     async def _page(self, read: Read) -> Page:

@@ -19,6 +19,7 @@ from conclave.cluster.diagnosis.advice import advised
 from conclave.cluster.diagnosis.reasons import lasting
 from conclave.cluster.diagnosis.rules import diagnose
 from conclave.cluster.diagnosis.sample import Durations, Measurements, Sample
+from conclave.cluster.diagnosis.space import needs_keys
 from conclave.cluster.engine.comparer import Comparer
 from conclave.cluster.engine.external.description import ExternalCluster
 from conclave.cluster.engine.external.look import Look, look
@@ -66,7 +67,7 @@ async def diagnose_live(
     if any(sample.machine_busy is not None for sample in samples):
         measured.busy_processes = await asyncio.to_thread(neighbours.busiest, members.pids())
     causes, not_seen = diagnose(measured)
-    if any(each["cause"] == "space" and "kind" not in each["details"] for each in causes):
+    if any(map(needs_keys, causes)):
         measured.keyspace = await members.keyspace()
         causes, not_seen = diagnose(measured)
     not_seen += compared.not_seen()

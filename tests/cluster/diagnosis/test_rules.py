@@ -423,3 +423,29 @@ def test_steps_for_an_external_etcd_need_no_permission(is_past):
     for found in (starting, samples(), *(each for rows in UNWELL.values() for each in rows)):
         for cause in causes(found, runs_members=False, is_past=is_past, reasons=reasons):
             assert refused_in(commands_in(cause["next"]), OBSERVED) == [], cause
+
+
+@pytest.mark.parametrize(
+    ("stored", "quota", "present", "replaced", "revisions", "kind"),
+    [
+        (1_230_000, MIB, 400_000, 800_000, 3, "history"),
+        (1_230_000, MIB, 1_200_000, 0, 3, "keys"),
+        (1_230_000, MIB, 1_200_000, 9 * MIB, 30, "keys"),  # the history is compressed
+        (800_000, MIB, 400_000, 400_000, 2, "history"),
+        (800_000, MIB, 400_000, 400_000, 1, "history"),
+        (800_000, MIB, 800_000, 0, 2, "alarm"),
+        (40_000, MIB, 100, 30_000, 300, "alarm"),
+        (76 * MIB, 100 * MIB, MIB, 70 * MIB, 300, "alarm"),
+    ],
+)
+def test_history_of_large_values_counts_if_a_write_may_not_fit(
+    stored, quota, present, replaced, revisions, kind
+):
+    sizes = {"database_bytes": stored, "in_use_bytes": stored, "quota_bytes": quota}
+    keyspace = Keyspace(
+        keys=1, bytes=present, prefixes={}, revisions=revisions, replaced_bytes=replaced
+    )
+
+    (cause,) = causes(samples(everyone=ALARM | sizes), keyspace=keyspace)
+
+    assert cause["details"]["kind"] == kind

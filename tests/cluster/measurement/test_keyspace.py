@@ -105,6 +105,22 @@ def test_few_keys_that_share_the_history_are_named(address: str) -> None:
     assert sorted(found.history_keys) == ["/app/state/0", "/app/state/1", "/app/state/2"]
 
 
+def test_replaced_bytes_count_only_the_old_values_that_were_read(address: str) -> None:
+    with ApiClient(address) as client:
+        revision = client.put(b"a", bytes(99)).header.revision
+        compaction = rpc.CompactionRequest(revision=revision)
+        client.call("/etcdserverpb.KV/Compact", compaction, rpc.CompactionResponse)
+        for size in (9, 9_999):
+            client.put(b"a", bytes(size))
+        for number in range(3):
+            client.put(b"long" * 300 + b"%d" % number, b"")
+
+    found = survey(address)
+
+    assert found is not None
+    assert found.replaced_bytes == 110
+
+
 def test_version_shows_the_history_before_the_watched_revisions(
     address: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
