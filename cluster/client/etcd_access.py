@@ -21,6 +21,7 @@ from conclave.cluster.model.errors import (
     Degraded,
     OutcomeUnknown,
 )
+from conclave.cluster.model.external import ETCDCTL
 from conclave.cluster.model.hints import AS_ROOT, Hint, command
 from conclave.cluster.model.node_choice import endpoints_of, serving_first, without_objected
 from conclave.cluster.settings.tls import files_of
@@ -132,7 +133,7 @@ def _to_cluster_error(what: str, error: ClientError, writes: bool) -> ClusterErr
     if isinstance(error, CallFailed) and error.status not in UNANSWERED:
         data = {"grpc_status": int(error.status)}
         if error.text.endswith(USER_NAME_EMPTY):
-            hint = "this request is sent without an etcd user; to allow it: etcdctl auth disable"
+            hint = f"this request has no etcd user; to allow it: {ETCDCTL} auth disable"
             return ClusterError(text, hint=hint, data=data)
         kind = BadRequest if error.status == Status.INVALID_ARGUMENT else ClusterError
         return kind(text, data=data)

@@ -49,6 +49,7 @@ from conclave.cluster.model.errors import (
     OutcomeUnknown,
     PartlyDone,
 )
+from conclave.cluster.model.external import ETCDCTL
 from conclave.cluster.model.hints import NOSPACE, Hint, again, command, joined, separated, then
 from conclave.cluster.model.restored_keys import (
     OUTCOMES,
@@ -454,7 +455,7 @@ class KeyRestore:
         save = command("snapshot.save", file, **connection)
         restore = request.command(snapshot=request.snapshot or file, until=0)
         if not self._status:
-            return then(save, "etcdctl compact, defrag and alarm disarm", restore)
+            return then(save, f"{ETCDCTL} compact REVISION, defrag and alarm disarm", restore)
         return separated(
             " && ",
             save,

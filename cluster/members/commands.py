@@ -33,7 +33,7 @@ from conclave.cluster.model.errors import (
     PartlyDone,
     Stopping,
 )
-from conclave.cluster.model.hints import Hint, command, separated
+from conclave.cluster.model.hints import Hint, command, either
 from conclave.cluster.model.selector import Candidate, resolve_all
 from conclave.cluster.model.state import DOWN, State
 from conclave.cluster.operations.caller import caller_has_left
@@ -322,7 +322,7 @@ class Commands:
         kind = kinds.pop() if len(kinds) == 1 else ClusterError
         return kind(
             text,
-            hint=hint or separated(", ", command("logs", *failures), command("doctor")),
+            hint=hint or either(command("logs", *failures), command("doctor")),
             data={**answer},
         )
 

@@ -24,7 +24,7 @@ from typing import TYPE_CHECKING, Any, cast
 from conclave.cluster.host.event import EventLog
 from conclave.cluster.model.document import ProbeAnswer, PromisesDocument, ServiceDocument
 from conclave.cluster.model.errors import ClusterError, NoSuchNode
-from conclave.cluster.model.hints import Hint, command, then
+from conclave.cluster.model.hints import command, then
 from conclave.cluster.model.service_settings.settings import (
     NO_PLACES,
     REPLICA,
@@ -121,10 +121,9 @@ class Group:
             raise NoSuchNode(
                 f"service {self.name} has no 'leads' check, so its leader is unknown",
                 hint=then(
+                    f"find the command that added {self.name}",
                     command("service.rm", self.name),
-                    Hint(
-                        command("service.add", self.name, leads="CHECK"), " with its other options"
-                    ),
+                    "run that command with --leads CHECK",
                 ),
             )
         leaders = self.leaders

@@ -324,7 +324,10 @@ class Services(Processes[Service]):
         name, known = settings.name, {*self._rows, *self.groups}
         own = () if settings.group else settings.replica_names
         for taken in sorted(known & {name, *own}):
-            raise Conflict(f"service {taken} already exists", hint=command("service.rm", taken))
+            hint = Hint(
+                "choose another name; to replace the service: ", command("service.rm", taken)
+            )
+            raise Conflict(f"service {taken} already exists", hint=hint)
         if max(len(self._rows) + len(own), len(self.groups) + 1) > SERVICES_MAX:
             raise Conflict(f"a cluster can have at most {SERVICES_MAX} services")
         for unknown in sorted({*settings.depends_on} - known | {*settings.group} - {*self._rows}):

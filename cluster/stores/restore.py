@@ -135,7 +135,7 @@ def _first_state(wanted: Wanted, cluster: str, data: Path) -> State:
     try:
         return build(wanted, cluster, data, data)
     except BadRequest as error:
-        error.data["snapshot"] = wanted.source  # so that the cluster does not remember it
+        error.data["snapshot"] = wanted.source  # so that the cluster forgets its options
         raise
 
 

@@ -31,7 +31,8 @@ from conclave.cluster.host.refusal import usable
 from conclave.cluster.members.commands import Commands
 from conclave.cluster.methods.data import NamedState, Restore, RestoredState, Save
 from conclave.cluster.model.errors import BadRequest, Conflict, Degraded
-from conclave.cluster.model.hints import Hint, command, separated
+from conclave.cluster.model.external import ETCDCTL
+from conclave.cluster.model.hints import Hint, command, either
 from conclave.cluster.model.names import NAME
 from conclave.cluster.model.state import State
 from conclave.cluster.operations.requests import Requests
@@ -178,13 +179,13 @@ class SavedStates:
         if nodes.external_members:
             raise Conflict(
                 "the cluster has members that conclave did not start and cannot restore",
-                hint="etcdctl member list",
+                hint=f"{ETCDCTL} member list",
             )
         away = [node for node in nodes if node.state is not State.RUNNING]
         if away:
             raise Degraded(
                 f"{away[0].name} is {away[0].state.value}, but all nodes must be running",
-                hint=separated(", ", command("resume", "paused"), command("start", "down")),
+                hint=either(command("resume", "paused"), command("start", "down")),
             )
 
     # Save.

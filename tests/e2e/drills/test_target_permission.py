@@ -58,7 +58,7 @@ doors = {
     "bridge": lambda: cluster.partition(shape="bridge"),
     "transfer": cluster.transfer,
     "defrag": cluster.leader.defrag,
-    "trap": lambda: cluster.client.set_trap("job", "put", "lost"),
+    "trap": lambda: cluster.client.trap_set("job", "put", "lost"),
 }
 for door, act in doors.items():
     try:

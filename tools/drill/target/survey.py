@@ -15,6 +15,7 @@ from msgspec.structs import replace
 
 from conclave.cluster.client.permission import KEYS, LOCK_KEY
 from conclave.cluster.engine.target_access import TargetAccess, another_drill
+from conclave.cluster.model.external import ETCDCTL
 from conclave.cluster.observe.errors import describe
 from conclave.cluster.observe.login import Login, Session
 from conclave.cluster.observe.observation import Observation
@@ -125,7 +126,8 @@ def warnings(members: list[LiveMember]) -> Iterator[str]:
             f"{' '.join(foreign[:KEYS_SHOWN])}{more}"
         )
     for folder in sorted({folder_of(key) for key in keys if key.startswith(KEYS)})[:KEYS_SHOWN]:
-        yield f"found keys from another run; if it has finished, run etcdctl del --prefix {folder}"
+        deletion = f"{ETCDCTL} del --prefix {folder}"
+        yield f"found keys from another run; if it has finished, run {deletion}"
     for member in members:
         if not member.error and not member.quota_bytes:
             yield f"{member.name} does not report its quota; assuming etcd's default of 2 GiB"
