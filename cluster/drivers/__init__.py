@@ -7,5 +7,5 @@
     wiring       chooses the driver of a cluster
 
 The commands cannot import this package. They start and stop a member only through the gate
-(`cluster.members.gate`).
+(`cluster.members.gate`). Only `up`, `down` and a local restore act on all nodes without it.
 """

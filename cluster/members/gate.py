@@ -1,4 +1,4 @@
-"""The gate: every start and stop of a member by a command, a repair or an operation passes here.
+"""The gate: each start and stop of single members by a command or a repair passes here.
 
     caller ──► Gate ──► may_start, may_leave (pure) ──► Driver
 

@@ -34,8 +34,8 @@ Then the step is performed:
 
 14. repair/performer.py             sends `Replace`
 15. methods/dispatcher.py           checks the permission, and calls the handler
-16. members/changes/commands.py     the handler. Before anything changes, the gate (10) checks both
-                                    rules (7, 8), and the driver (11) inspects the member again
+16. members/changes/commands.py     the handler. After 17 and 18, the gate (10) checks both rules
+                                    (7, 8), and the driver (11) inspects the member again
 17. operations/turns.py             lets the handler wait for its turn
 18. members/commands.py             selects the node
 19. members/changes/controller.py   takes the steps
@@ -56,4 +56,6 @@ These calls go back to a folder that is still waiting for its own call:
     health → `Hooks.concerns`         the health shows unfinished changes and the alerts of repairs
     health → plan/, members/rules/    its hints are the same steps. These two are pure
     `Supervisor.until` → a condition  the gate, the controller and the provisioner wait with it
+    an event → its followers          `stops`, the controller and the driver note what has happened
+    `Hooks.on_removed` → the driver   a member's report of the removal retires the node too
 """

@@ -44,7 +44,7 @@ The caller builds the state as a file, because only it may have the credentials 
 
 The supervisor receives `RestoreSnapshot` with the path of that file:
 
-14. stores/commands.py                  the handler: flush again, build, commit, complete
+14. stores/commands.py                  the handler: after 16, flush, build, commit, complete
 15. stores/replacement.py               `alone` now; `commit` and `complete` after 23
 16. operations/turns.py                 waits for earlier operations
 17. operations/worker.py                runs `build_restore` in a child
@@ -68,10 +68,11 @@ From `Supervisor.start` on, it is the start of any node. The list leaves out wha
 at its call, such as resources/scratch.py (temporary directories), engine/snapshot_input.py (opens
 and checks the file) and stores/contents/rescue.py (copies a store that was deleted while in use).
 
-Three calls go back to an earlier directory:
+These calls go back to an earlier directory:
 
 - 14 calls 5 for the second flush. The first puts the latest writes into the backups before they
   are read. The second saves the writes since then, because the restore ends their history.
 - 16 calls `_restore_in_turn` of 14. The queue is generic, and runs the work that it was given.
 - 17 starts 18. The worker is generic too, and a corrupt file must not crash the supervisor.
+- 17 and the health read through the hooks of `daemon`: the job's rights, and what is unfinished.
 """

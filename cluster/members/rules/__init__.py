@@ -6,6 +6,6 @@
     may_leave    refuses a stop or a removal that the quorum does not survive
     releases     the rules of etcd that depend on its release
 
-`members.gate` asks both before each start and stop, and `repair.plan` before it names a repair. A
-refusal is the error that the user gets.
+`members.gate` asks `may_start` before a start, and `may_leave` before a stop that is no fault.
+`repair.plan` asks both before it names a repair. A refusal is the error that the user gets.
 """
