@@ -24,7 +24,7 @@ from typing import TYPE_CHECKING, Any, cast
 from conclave.cluster.host.event import EventLog
 from conclave.cluster.model.document import ProbeAnswer, PromisesDocument, ServiceDocument
 from conclave.cluster.model.errors import ClusterError, NoSuchNode
-from conclave.cluster.model.hints import command, then
+from conclave.cluster.model.hints import Hint, command, then
 from conclave.cluster.model.service_settings.settings import (
     NO_PLACES,
     REPLICA,
@@ -123,7 +123,9 @@ class Group:
                 hint=then(
                     f"find the command that added {self.name}",
                     command("service.rm", self.name),
-                    "run that command with --leads CHECK",
+                    Hint(
+                        command("service.add", self.name, leads="CHECK"), " with its other options"
+                    ),
                 ),
             )
         leaders = self.leaders
