@@ -24,5 +24,5 @@ LONG = pytest.mark.long
 def test_fault_is_repaired_without_a_command(case, last_step):
     result = run_case(case, chosen_etcd().path)
 
-    assert (result.seconds is not None, result.harms) == (True, []), result
+    assert (result.seconds is not None, result.harms) == (True, []), str(result)
     assert any(each.startswith(last_step) for each in result.steps), result
