@@ -22,7 +22,7 @@ OTHER_CLUSTER = {"KUBECONFIG": str(NOWHERE), "KUBERNETES_SERVICE_HOST": ""}
 def test_each_test_begins_with_the_same_objects_on_its_own_control_plane(tmp_path):
     home = ConclaveHome(tmp_path)
     kept = {name: text for name, text in home.environment.items() if not name.startswith("PYTEST")}
-    own = {"PATH": SEARCH_PATH, "HOME": str(tmp_path), "PYTHONPATH": str(SUITE.parents[2])}
+    own = {"PATH": SEARCH_PATH, "HOME": str(tmp_path), "PYTHONPATH": str(SUITE.parents[3])}
     try:
         ran = subprocess.run(
             [sys.executable, "-m", "pytest", "-q", shutil.copy(SUITE, tmp_path)],
