@@ -53,7 +53,10 @@ def _damage(store: Path, engine: str, chance: random.Random) -> None:
         if file.name == "db" and chance.random() < 0.5:
             content.truncate(4 * 4096)
             return
-        content.seek(2_000 * (file.suffix == ".wal"))  # its first records name the member
+        if file.suffix == ".wal":
+            # Its first records name the member. On a busy machine, few others follow them.
+            written = len(content.read(4_000).rstrip(b"\0"))
+            content.seek(written // 2)
         content.write(chance.randbytes(64 if file.suffix == ".wal" else 8192))
 
 
