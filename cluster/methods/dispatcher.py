@@ -54,15 +54,16 @@ class Dispatcher:
         if method not in METHODS:
             raise BadRequest(f"unknown command {method!r}", data={"verbs": sorted(self._handlers)})
         self.check_permitted(method)  # a refusal helps more than a complaint about a parameter
-        return cast(
-            "Mapping[str, object]",
-            await self.send(parse_params(method, params, METHODS[method].params)),
-        )
+        parsed: Method[Mapping[str, object]] = parse_params(method, params, METHODS[method].params)
+        return await self._run(parsed)
 
     async def send(self, params: Method[Result]) -> Result:
         """Run a method. Raises the `ClusterError` of its refusal or its failure."""
+        self.check_permitted(params.declaration.name)
+        return await self._run(params)
+
+    async def _run(self, params: Method[Result]) -> Result:
         method = params.declaration.name
-        self.check_permitted(method)
         changes = int(changes_cluster(method))
         self._changing += changes
         try:

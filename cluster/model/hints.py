@@ -76,7 +76,8 @@ class Command(NamedTuple):
         if self.method == REPETITION:
             again = "run the command again"
             return f"{again} with {joined(options)}" if options else again
-        if "--" not in arguments and any(each[:1] == "-" != each for each in arguments):
+        looks_like_option = any(each.startswith("-") and each != "-" for each in arguments)
+        if looks_like_option and "--" not in arguments:
             arguments.insert(0, "--")
         end = arguments.index("--") if "--" in arguments else len(arguments)
         name_words = self.method.split(".")

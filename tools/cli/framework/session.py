@@ -159,11 +159,11 @@ class Session:
         if not hint.commands or name is None or not NAME.fullmatch(name):
             return hint
         # Imported here: most commands succeed.
-        from conclave.cluster.directories.known_clusters import ephemeral_directory
+        from conclave.cluster.directories.known_clusters import named_hint
 
         if self.is_implied and (name != "default" or has_rival(name)):
             hint = hint.repeating_on(name)
-        hint = hint.on(name, is_ephemeral=ephemeral_directory(name) is not None)
+        hint = named_hint(hint, name)
         if any(map(needs_file, hint.commands)):
             from conclave.cluster.backups.catalogue import name_backup  # its import is slow
 
