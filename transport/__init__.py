@@ -9,7 +9,7 @@ tls, sniff                            TLS on one connection; the detection of a 
                                       protocol
 impaired_stream, impaired_transport   link faults on a TCP connection
 tcp_socket, resolver, readable        create sockets, resolve names, and wait for input
-local_socket, guest_network           tell who is at the other end of a connection
+local_socket, guest_network           identify the other end of a connection
 claim, exit_order                     the right to listen at an address, and its release
 text_file, yaml_tree                  read the files of users
 errors                                errors, and the check of invariants

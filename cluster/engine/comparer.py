@@ -303,7 +303,7 @@ class Comparer:
         differing = self._differing_by_name(candidates)
         reasons = [_reason(name, difference) for name, difference in differing.items()]
         # A comparison without hashes cannot see a dispute about hashes, so the last one with
-        # hashes counts too. A dispute is settled if an earlier majority has shown who is wrong.
+        # hashes counts too. A dispute is settled if an earlier majority named the wrong member.
         for comparison in (found, self._hashed):
             if comparison.is_open(differing):
                 reasons.append({"member": None, "code": "differs", "text": comparison.dispute})

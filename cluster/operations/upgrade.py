@@ -42,5 +42,7 @@ async def check_release(
         current = minor_of(await requests.cluster_version()) or oldest
     # A member that has already run that release may do so again.
     is_upgraded = all(minor_of(last.get(name, "")) == wanted for name in names)
-    who = next(iter(names)) if len(names) == 1 else "the nodes"
-    check_change(who, new, current, () if is_upgraded else last.values(), has_started=has_started)
+    nodes_text = next(iter(names)) if len(names) == 1 else "the nodes"
+    check_change(
+        nodes_text, new, current, () if is_upgraded else last.values(), has_started=has_started
+    )

@@ -85,7 +85,7 @@ class _Run:
         async with self._performer.lock:
             while True:
                 await self._settle()
-                # A person who asks for all repairs suspects a problem, also if the health has none.
+                # A request for all repairs suggests a problem, even if the health reports none.
                 is_thorough = not self.performed and not self._params.steps
                 found = await self._survey.fresh(self._is_wanted, is_thorough=is_thorough)
                 possible = self._possible(found, self._is_wanted)

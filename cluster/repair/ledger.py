@@ -1,7 +1,7 @@
 """The pause and the recent attempts of `--auto-repair`.
 
 They are kept in `repairs.json`, so that a supervisor that is restarted again and again neither ends
-a pause nor begins its attempts anew. Times are seconds since 1970.
+a pause nor resets its attempts. Times are seconds since 1970.
 """
 
 from __future__ import annotations
@@ -78,7 +78,7 @@ class Ledger(msgspec.Struct, kw_only=True):
         # The passing of time alone does not give an abandoned step all of its attempts again.
         if step.id in self.abandoned:
             return True
-        # Each recovery begins the count anew, so a cause that comes and goes needs its own limit.
+        # Each recovery resets the count, so an intermittent cause needs its own limit.
         if len(self._recent(step.id, now_s)) >= ALL_ATTEMPTS_MAX:
             return True
         return self.count(step, now_s) >= ATTEMPTS_MAX.get(step.action, USUAL_ATTEMPTS_MAX)

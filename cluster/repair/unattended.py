@@ -55,7 +55,7 @@ SLOWNESS_WAIT_S: Final = 15.0
 FLICKER_S: Final = 4.0
 """A slow leader that is not seen for less than this is still the same problem."""
 TRANSFER_PAUSE_S: Final = 300.0
-"""No transfer follows another within this time, whoever has made it."""
+"""The minimum time between any leadership transfer and an automatic one."""
 FIRST_PAUSE_S: Final = 5.0
 """After an assessment that has found nothing to perform. Each further pause is twice as long."""
 URGENT_PAUSE_S_MAX: Final = 30.0
@@ -149,7 +149,7 @@ class Unattended:
         return self._document()
 
     def resume(self) -> AutoRepairDocument:
-        """End the pause, and begin all waits and attempts anew."""
+        """End the pause, and reset all waits and attempts."""
         self._ledger, self._problems = Ledger(), {}
         self._write()
         self._supervisor.events.append("repair.resumed")

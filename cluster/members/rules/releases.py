@@ -52,7 +52,7 @@ def adds_with_quorum(release: str) -> bool:
 
 
 def check_change(
-    who: str,
+    nodes_text: str,
     new: str,
     current: tuple[int, ...],
     last: Iterable[str] = (),
@@ -62,7 +62,7 @@ def check_change(
     """Check the release with which members would start.
 
     Args:
-        who: the subject of the message.
+        nodes_text: the subject of the message.
         current: the cluster version.
         last: the releases with which the members have run last.
         has_started: the one member already runs `new`.
@@ -71,7 +71,7 @@ def check_change(
         Conflict: it skips a minor or a required patch release, or goes back.
     """
     wanted = minor_of(new)
-    subject = "it now runs" if has_started else f"{who} would run"
+    subject = "it now runs" if has_started else f"{nodes_text} would run"
     change = f"{subject} etcd {new}, but the cluster is at {version_text(current)}"
     if wanted > next_minor(current):
         raise Conflict(

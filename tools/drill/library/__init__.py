@@ -1,6 +1,6 @@
 """The drills that come with conclave, as YAML files in this folder.
 
-own        the drill files in a folder of the user, for `conclave drill ls` and the dashboard
+own        the drill files in a user's directory, for `conclave drill ls` and the dashboard
 weakness   the ready-made drills for services
 """
 

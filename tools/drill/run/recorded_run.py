@@ -361,7 +361,7 @@ def _near(line: LogLine, faults: Iterable[float]) -> bool:
 
 
 def environment(status: StatusDocument | None) -> dict[str, Any]:
-    """Return versions, processors, load and the settings of the cluster."""
+    """Return the versions, the CPU count, the load and the settings of the cluster."""
     facts: dict[str, Any] = dict(version_document())
     del facts["schema"]
     facts["processors"] = os.cpu_count()

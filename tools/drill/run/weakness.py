@@ -132,10 +132,10 @@ def with_checks_of(
     fault, name = recorded.fault, recorded.subject.service
     subject = subject_of(client, name, recorded.subject.allowed_ms)
     if missing := sorted({*recorded.subject.keys} - {*subject.keys}):
-        anew = command("drill.service", name, faults=fault, c=client.name)
+        new_drill = command("drill.service", name, faults=fault, c=client.name)
         raise BadRequest(
             f"service {name} no longer has {', '.join(missing)}, which the recorded run checked",
-            hint=Hint("add the service as it was, or: ", anew),
+            hint=Hint("add the service as it was, or: ", new_drill),
         )
     with tracing(client, subject, lambda _: None) if recorded.traces else nullcontext():
         blind = _depend_on_probes([fault], subject) and _probes_are_blind(client, subject)
