@@ -9,7 +9,8 @@ from msgspec.structs import replace
 
 from conclave.cluster.model.trace import Record
 from conclave.tools.drill.explain.excerpt import explained
-from conclave.tools.drill.judge.judge import Run, judge_run
+from conclave.tools.drill.judge.judge import judge_run
+from conclave.tools.drill.judge.run import Run
 from conclave.tools.drill.judge.service import ServiceRun
 from conclave.tools.drill.report.document import Injection, Report, ServiceTrace
 from conclave.tools.scenario.measure.leaders import PromiseRun

@@ -22,7 +22,7 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from conclave.tools.drill.judge.judge import Run
+from conclave.tools.drill.judge.run import Run
 from conclave.tools.drill.judge.symptom import Trial
 from conclave.tools.drill.library.weakness import Subject
 from conclave.tools.drill.report.archive import load_report

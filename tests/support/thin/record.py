@@ -11,7 +11,7 @@ from pathlib import Path
 
 import msgspec
 
-from conclave.tools.drill.judge.judge import Run
+from conclave.tools.drill.judge.run import Run
 from conclave.tools.drill.run.rejudge import RUN
 from tests.support.weakness import RECORDED, essence, whole_numbers
 

@@ -12,7 +12,7 @@ from conclave.tools.drill.explain.finding import Recorded, findings_of
 from conclave.tools.drill.explain.timeline import Timeline, mark, timeline_of
 from conclave.tools.drill.explain.weight import FRAME, Focus
 from conclave.tools.drill.judge.cause import exited_proxy
-from conclave.tools.drill.judge.judge import Run
+from conclave.tools.drill.judge.run import Run
 from conclave.tools.drill.report.document import Report, ServiceFinding, TraceRow
 
 ROWS_MAX: Final = 120

@@ -1,6 +1,7 @@
 """Turns the recorded history of a run into figures and a verdict.
 
 judge                          gives the verdict; read it first
+run, untested                  the input of a verdict, and whether the run has tested anything
 measure, budget                outages, rates and latencies, and their limits
 leader_loss, failover          the times without a leader, and their parts
 final_state, resolve_unknown   the result of each write

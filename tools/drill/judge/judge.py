@@ -18,15 +18,12 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator, Sequence, Set
 from functools import partial
-from math import inf
-from typing import Any, Final, Literal, NamedTuple, TypeVar
+from typing import Final, NamedTuple, TypeVar
 
-import msgspec
 from msgspec.structs import replace
 
 from conclave.tools.check import Bounds, History, Result, Verdict
 from conclave.tools.check.agreement import CHECK as AGREEMENT
-from conclave.tools.check.history import ClockRate
 from conclave.tools.check.linearizability import CONFIGURATIONS_MAX
 from conclave.tools.drill.judge.budget import budget_lines, service_budget_lines
 from conclave.tools.drill.judge.cause import (
@@ -63,93 +60,30 @@ from conclave.tools.drill.judge.measure import (
     windows_of,
 )
 from conclave.tools.drill.judge.resolve_unknown import compaction_gap
-from conclave.tools.drill.judge.service import ServiceRun, service_results, writes_check
-from conclave.tools.drill.judge.symptom import Trial
+from conclave.tools.drill.judge.run import Run
+from conclave.tools.drill.judge.service import service_results, writes_check
+from conclave.tools.drill.judge.untested import untested_reasons, untested_warnings
 from conclave.tools.drill.judge.weakness import with_finding
-from conclave.tools.drill.probe.message import Recording
 from conclave.tools.drill.report.document import (
     UNKNOWN,
     BudgetLine,
     CheckResult,
-    ClusterBefore,
     Election,
     Injection,
     Outcome,
     Report,
-    ScriptFile,
-    TargetState,
 )
-from conclave.tools.scenario.measure.rollback import Rollback
-from conclave.tools.scenario.plan.drill import Budget, Steady
+from conclave.tools.scenario.plan.drill import Budget
 from conclave.tools.scenario.plan.service import ServiceBudget
-from conclave.tools.scenario.plan.step import SHELL_STEPS
 
 STEPS_MAX: Final = 20_000
 """Search steps in addition to one for each revision. Only writes without a known outcome need
 them."""
 INTERRUPTED: Final = "interrupted"
 """The reason of a run that the user interrupted."""
-NOTHING_TESTED: Final = "nothing was tested: the command exited before the first fault"
-NO_FAULT: Final = "nothing was tested: no step injected a fault"
-OTHER_TESTS: Final = SHELL_STEPS | {"compact"}
-"""Steps that test something without being a fault. A command may inject a fault of its own."""
 FINDINGS_MAX: Final = 20
 """Findings shown for each check."""
 SomeBudget = TypeVar("SomeBudget", Budget, ServiceBudget)
-
-
-class Run(msgspec.Struct, frozen=True, kw_only=True):
-    """The recording of a run, and all else that the verdict needs. Kept on disk as run.json."""
-
-    name: str
-    title: str = ""
-    seed: int
-    engine: Literal["conclave", "etcd"] = "conclave"
-    leader_loss: Literal["fast", "etcd", ""] = ""
-    """As `Report.leader_loss`; "" = the engine has only one way to detect it."""
-    nodes: int
-    endpoints: dict[str, str] = {}
-    before: ClusterBefore | None = None
-    budget: Budget = Budget()
-    steady: Steady = Steady()
-    plan: str = ""
-    """The drill as it was executed, as YAML."""
-    environment: dict[str, Any] = {}
-    began: str
-    """RFC 3339, UTC."""
-    recording: Recording
-    injections: tuple[Injection, ...] = ()
-    events: tuple[dict[str, Any], ...] = ()
-    """The supervisor's events, with `at_ms`; empty for a foreign etcd."""
-    logs: dict[str, tuple[str, ...]] = {}
-    clock_rates: tuple[ClockRate, ...] = ()
-    """Injected clock rates. The lease check allows for them."""
-    services: tuple[ServiceRun, ...] = ()
-    rollbacks: tuple[Rollback, ...] = ()
-    exec_failed: str = ""
-    """Why a command of the drill failed, which ended the steps."""
-    aborted: str = ""
-    """Why the steps ended early."""
-    refused: bool = False
-    """The steps would have ended early on any machine: the drill has a mistake, or the watchdog
-    ended them."""
-    void: str = ""
-    """Why no step was executed."""
-    slow: bool = False
-    """The run is void because of low speed; all nodes ran without a fault."""
-    target: TargetState | None = None
-    script: ScriptFile | None = None
-    command_exited_ms: float | None = None
-    """As in `Report`."""
-    trial: Trial | None = None
-    """The weakness that the drill has looked for, if it is one of `conclave drill service`."""
-    without_fault: str = ""
-    """Why the run is void if it has no fault; "" = only its load is to be checked."""
-
-    @property
-    def acting(self) -> list[Injection]:
-        """The executed steps, without the faults that had no effect."""
-        return [each for each in self.injections if not each.idle]
 
 
 class Reason(NamedTuple):
@@ -217,13 +151,10 @@ def judge_run(run: Run, history: History) -> Report:
     ]
     reasons = _with_cause(run, report, reasons)
     reasons += _unobserved_faults(run, lateness, report.duration_ms)
-    faults, missed = sum(each.harmful for each in run.injections), _faults_after_command(run)
     is_complete = not (run.void or run.aborted or run.exec_failed)
-    if is_complete and (why := _nothing_tested(run)):
-        reasons.append(Reason(Outcome.VOID, why))
-    elif missed:
-        warning = f"the command exited before fault {faults - missed + 1} of {faults}"
-        report = replace(report, warnings=(warning, *report.warnings))
+    if is_complete:
+        reasons += [Reason(Outcome.VOID, why) for why in untested_reasons(run)]
+    report = replace(report, warnings=(*untested_warnings(run), *report.warnings))
     if is_complete:  # last, because another limit that was exceeded is a result
         unchecked = (line for line in report.budget if line.note)
         reasons += [
@@ -325,22 +256,6 @@ def _spares_cluster(step: Injection, services: Set[str], events: Sequence[Event]
     return on_their_links or (bool(step.nodes) and {*step.nodes} <= services)
 
 
-def _nothing_tested(run: Run) -> str:
-    """Return why a run whose steps were completed shows nothing; "" = it has tested something."""
-    faults = [each for each in run.injections if each.harmful]
-    # Followers send each other nothing. A cut between them is a test all the same.
-    tests = [each for each in faults if each.took_effect]
-    if not tests and all(each.between_members for each in faults):
-        tests = faults
-    if tests:
-        exited_ms = inf if run.command_exited_ms is None else run.command_exited_ms
-        return NOTHING_TESTED if all(each.at_ms > exited_ms for each in tests) else ""
-    if missed := next((each for each in faults if not each.between_members), None):
-        return f"no fault had any effect (for example, {missed.label})"
-    others = [each for each in run.injections if each.verb in OTHER_TESTS]
-    return "" if any(not each.failed for each in others) else run.without_fault
-
-
 def _warnings(injections: Sequence[Injection]) -> Iterator[str]:
     """Yield the faults that did less than their step says.
 
@@ -369,13 +284,6 @@ def _election_warning(election: Election) -> str:
         f"unexplained election at {election.at_ms / 1e3:.1f} s: {election.node} won term "
         f"{election.term}, and no fault of the drill caused that"
     )
-
-
-def _faults_after_command(run: Run) -> int:
-    """Return how many faults came after the command of `conclave run` had exited."""
-    if run.command_exited_ms is None:
-        return 0
-    return sum(each.harmful and each.at_ms > run.command_exited_ms for each in run.injections)
 
 
 def _all_budget_lines(run: Run, report: Report, slower: float = 1.0) -> tuple[BudgetLine, ...]:

@@ -31,7 +31,7 @@ from conclave.cluster.model.node_choice import endpoints_of
 from conclave.cluster.model.state import DOWN, State
 from conclave.cluster.settings.tls import files_of
 from conclave.tools.check import HistoryWriter, Operation
-from conclave.tools.drill.judge.judge import Run
+from conclave.tools.drill.judge.run import Run
 from conclave.tools.drill.judge.service import ServiceRun
 from conclave.tools.drill.probe import Probe, Recording
 from conclave.tools.drill.report.document import ClusterBefore, Injection

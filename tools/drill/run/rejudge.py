@@ -23,7 +23,8 @@ from conclave.cluster.host.trace_file import TRACE, read_trace
 from conclave.cluster.model.hints import Hint, command
 from conclave.tools.check import load_history
 from conclave.tools.drill.explain.excerpt import explained
-from conclave.tools.drill.judge.judge import Run, judge_run
+from conclave.tools.drill.judge.judge import judge_run
+from conclave.tools.drill.judge.run import Run
 from conclave.tools.drill.judge.symptom import Trial
 from conclave.tools.drill.judge.weakness import with_finding
 from conclave.tools.drill.library.weakness import fault_of

@@ -34,8 +34,9 @@ from conclave.cluster.model.errors import BadRequest, ClusterError, NoSuchNode, 
 from conclave.cluster.model.external import objection_of
 from conclave.cluster.model.hints import command
 from conclave.tools.drill.errors import NotSteady
-from conclave.tools.drill.judge.judge import INTERRUPTED, NO_FAULT
+from conclave.tools.drill.judge.judge import INTERRUPTED
 from conclave.tools.drill.judge.measure import CALM_WRITES, STALL_MS, USUAL_FACTOR
+from conclave.tools.drill.judge.untested import NO_FAULT
 from conclave.tools.drill.plan.program import programs_of
 from conclave.tools.drill.probe import Live, Probe
 from conclave.tools.drill.report.document import Report, TargetState

@@ -11,7 +11,8 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from conclave.tools.drill.judge.judge import INTERRUPTED, Run
+from conclave.tools.drill.judge.judge import INTERRUPTED
+from conclave.tools.drill.judge.run import Run
 from conclave.tools.scenario.plan.drill import Drill
 from conclave.tools.scenario.plan.step import SHELL_STEPS
 from conclave.tools.scenario.plan.variable import variables_in

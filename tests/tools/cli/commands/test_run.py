@@ -15,7 +15,7 @@ import pytest
 
 from conclave.tools.cli.commands.run import budget_of
 from conclave.tools.cli.framework.exit import Exit
-from conclave.tools.drill.judge.judge import NOTHING_TESTED
+from conclave.tools.drill.judge.untested import NOTHING_TESTED
 from conclave.tools.drill.report.archive import load_report
 from tests.support.conclave_process import DEADLINE_S, ConclaveHome, first_lines
 from tests.support.live_cluster import processes_in

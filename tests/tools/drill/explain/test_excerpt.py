@@ -10,7 +10,8 @@ from msgspec.structs import replace
 
 from conclave.tools.check import History
 from conclave.tools.drill.explain.excerpt import ROWS_MAX, explained
-from conclave.tools.drill.judge.judge import Run, measure_run
+from conclave.tools.drill.judge.judge import measure_run
+from conclave.tools.drill.judge.run import Run
 from conclave.tools.drill.judge.symptom import Trial
 from conclave.tools.drill.judge.users import ProbeResult
 from conclave.tools.drill.judge.weakness import verdict

@@ -8,8 +8,9 @@ from conclave.tools.check import History, Operation
 from conclave.tools.check.history import Baseline, Put, Range
 from conclave.tools.drill.judge.disaster.cost import excused, service_downtime_ms
 from conclave.tools.drill.judge.disaster.epoch import UNPLANNED, UNREAD
-from conclave.tools.drill.judge.judge import Run, judge_run
+from conclave.tools.drill.judge.judge import judge_run
 from conclave.tools.drill.judge.promise import stale_spans, writes_of
+from conclave.tools.drill.judge.run import Run
 from conclave.tools.drill.judge.service import ServiceRun
 from conclave.tools.drill.probe import Recording
 from conclave.tools.drill.report.document import (

@@ -9,7 +9,9 @@ import pytest
 from msgspec.structs import replace
 
 from conclave.tools.drill.judge.budget import budget_lines
-from conclave.tools.drill.judge.judge import NOTHING_TESTED, Run, judge_run
+from conclave.tools.drill.judge.judge import judge_run
+from conclave.tools.drill.judge.run import Run
+from conclave.tools.drill.judge.untested import NOTHING_TESTED
 from conclave.tools.drill.probe import Recording
 from conclave.tools.drill.report.document import (
     FAILOVER,

@@ -12,8 +12,9 @@ from msgspec.structs import replace
 
 from conclave.tools.check import History
 from conclave.tools.drill.judge.budget import budget_lines
-from conclave.tools.drill.judge.judge import NO_FAULT, judge_run, measure_run
+from conclave.tools.drill.judge.judge import judge_run, measure_run
 from conclave.tools.drill.judge.service import ServiceRun
+from conclave.tools.drill.judge.untested import NO_FAULT
 from conclave.tools.drill.report.document import ClusterBefore, Outcome, Report
 from conclave.tools.drill.run.injections import injections
 from conclave.tools.drill.view.claim import budget_claim

@@ -12,7 +12,8 @@ import msgspec
 import pytest
 
 from conclave.tools.check import History
-from conclave.tools.drill.judge.judge import Run, measure_run
+from conclave.tools.drill.judge.judge import measure_run
+from conclave.tools.drill.judge.run import Run
 from conclave.tools.drill.judge.weakness import verdict
 from conclave.tools.drill.report.document import Outcome
 from tests.support.thin.record import path_of
