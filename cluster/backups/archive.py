@@ -32,9 +32,9 @@ from conclave.cluster.backups.label import SUFFIXES, Backup, read_backup
 from conclave.cluster.backups.record import damaged_paths, read_record
 from conclave.cluster.backups.snapshots.compression import sha256_of
 from conclave.cluster.directories.space import check_room, stopping_at_reserve
-from conclave.cluster.model.backup import is_s3
 from conclave.cluster.model.errors import BadRequest, NotExact
 from conclave.cluster.model.hints import Hint, command, then
+from conclave.cluster.model.location import is_object_url
 from conclave.node.errors import ConfigError
 from conclave.node.storage.snapshot_copy import COPYING, NoCopy, plain_copy
 from conclave.node.storage.snapshot_file import SnapshotFile
@@ -195,7 +195,9 @@ def reading_backups(location: str) -> Iterator[None]:
     try:
         yield
     except OSError as error:
-        hint = S3_HINT if is_s3(location) else "check the path, and that its disk is mounted"
+        hint = (
+            S3_HINT if is_object_url(location) else "check the path, and that its disk is mounted"
+        )
         text = f"cannot read the backups in {location}: {error.strerror}"
         raise BadRequest(text, hint=hint) from error
 

@@ -33,8 +33,9 @@ from conclave.cluster.directories.space import stopping_at_reserve
 from conclave.cluster.engine.snapshot_input import STATUS_OF_STDIN, check_checksum, opened, reading
 from conclave.cluster.host.refusal import FULL
 from conclave.cluster.methods.data import FromSource, OnState, RestoreSnapshot
-from conclave.cluster.model.backup import LATEST, BackupState, is_s3
+from conclave.cluster.model.backup import LATEST, BackupState
 from conclave.cluster.model.errors import BadRequest, ClusterError, NotExact
+from conclave.cluster.model.location import is_object_url
 from conclave.cluster.model.restored_keys import RevisionAt
 from conclave.cluster.times.lookup import Nearby, moment_of, revision_document
 from conclave.node.storage.snapshot_copy import AGE
@@ -74,7 +75,7 @@ class Wanted(NamedTuple):
     def needs_building(self) -> bool:
         """False for a file that can be read as it is, and for stores that were set aside."""
         is_chosen = (self.at, self.revision, self.history) != (None, None, None)
-        if self.source == LATEST or is_s3(self.source) or is_chosen:
+        if self.source == LATEST or is_object_url(self.source) or is_chosen:
             return True
         with suppress(OSError):
             if os.path.isdir(self.source):
@@ -202,11 +203,11 @@ def fetching(location: str, directory: Path) -> Iterator[None]:
 
 
 def _is_file(source: str) -> bool:
-    if not is_s3(source):
+    if not is_object_url(source):
         return not os.path.isdir(source)
     folder, _, name = source.rpartition("/")
     with reading_backups(source), suppress(FileNotFoundError):
-        if name and is_s3(folder):
+        if name and is_object_url(folder):
             with destination_at(folder).opened(name) as file:
                 return bool(
                     file.seek(0, os.SEEK_END)
@@ -224,9 +225,9 @@ def _of_file(wanted: Wanted, directory: Path) -> State:
         )
     folder, _, name = path.rpartition("/")
     with (
-        fetching(path, directory) if is_s3(path) else nullcontext(),
+        fetching(path, directory) if is_object_url(path) else nullcontext(),
         reading(Path(path), STATUS_OF_STDIN),
-        destination_at(folder).opened(name) if is_s3(path) else opened(Path(path)) as file,
+        destination_at(folder).opened(name) if is_object_url(path) else opened(Path(path)) as file,
     ):
         is_encrypted = file.peek(len(AGE)).startswith(AGE)  # type: ignore[attr-defined]
         snapshot = unpacked(

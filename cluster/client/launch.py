@@ -41,7 +41,6 @@ from conclave.cluster.host.ownership import make_folder, open_log, private_folde
 from conclave.cluster.host.places import HOMELESS, data_root, read_json
 from conclave.cluster.host.refusal import explained, usable
 from conclave.cluster.host.store_watch import StoreWatch
-from conclave.cluster.model.backup import is_s3
 from conclave.cluster.model.errors import (
     ClusterError,
     Conflict,
@@ -53,6 +52,7 @@ from conclave.cluster.model.errors import (
     error_from,
 )
 from conclave.cluster.model.hints import Hint, again, command, either, then
+from conclave.cluster.model.location import is_object_url
 from conclave.node.kernel import LOOPBACK_FIX, loopback_refusal, refusal
 from conclave.progress import Step, report
 from conclave.transport.readable import readable
@@ -193,7 +193,7 @@ def with_absolute_directory(config: ClusterConfig) -> ClusterConfig:
         Conflict: the cluster's data is missing.
     """
     for name in ("backup_to", "seed_path", "seed_identity"):
-        if (path := getattr(config, name)) and not is_s3(path):
+        if (path := getattr(config, name)) and not is_object_url(path):
             absolute: dict[str, Any] = {name: str(Path(path).absolute())}
             config = replace(config, **absolute)
     if not config.ephemeral:

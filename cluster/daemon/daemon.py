@@ -33,9 +33,9 @@ from conclave.cluster.host.refusal import unusable
 from conclave.cluster.management.boundary import Boundary
 from conclave.cluster.management.program import NODE, Program
 from conclave.cluster.members.changes.change import Changes
-from conclave.cluster.model.backup import is_s3
 from conclave.cluster.model.errors import BadRequest, ClusterError, Stopping
 from conclave.cluster.model.hints import command
+from conclave.cluster.model.location import is_object_url
 from conclave.cluster.model.names import node_number
 from conclave.cluster.process.zygote import Zygote, become_subreaper
 from conclave.cluster.resources.ports import choose, reserve
@@ -216,7 +216,7 @@ def _seed_digest(config: ClusterConfig) -> str:
     from conclave.node.storage.snapshot_copy import Compressed, Encrypted, NoCopy
 
     path = config.seed_path
-    if is_s3(path) or os.path.isdir(path):
+    if is_object_url(path) or os.path.isdir(path):
         return ""
     try:
         snapshot = open_regular(Path(path))

@@ -28,7 +28,6 @@ from conclave.cluster.model.backup import (
     SnapshotList,
     SnapshotStatus,
     Verification,
-    is_s3,
 )
 from conclave.cluster.model.capabilities import (
     always,
@@ -40,6 +39,7 @@ from conclave.cluster.model.document import (
     Alarm,
 )
 from conclave.cluster.model.errors import BadRequest
+from conclave.cluster.model.location import is_object_url
 from conclave.cluster.model.recovery import Bump, Recovery, Replaced
 from conclave.cluster.model.restored_keys import PastKeys, RestoredKeys, RevisionAt, as_bytes
 
@@ -89,7 +89,7 @@ def _check_absolute(params: Params, *names: str) -> None:
 
 def _check_location(params: Params, name: str, *, accepts_latest: bool = True) -> None:
     value = getattr(params, name)
-    if not (is_s3(value) or (accepts_latest and value == LATEST)):
+    if not (is_object_url(value) or (accepts_latest and value == LATEST)):
         _check_absolute(params, name)
 
 

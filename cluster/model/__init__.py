@@ -9,6 +9,7 @@ capabilities, external           what a supervisor may do, and the refusals for 
 state, quorum, names             the states of a process, the size of a majority, valid names
 selector, link_selector          the words that name nodes, links and partitions
 node_choice                      the order in which a client tries the nodes
+location                         a path or the URL of an object store, and the table of the stores
 service_settings/                the settings of a service
 trace, point, digest             a service's recorded requests, and the faults that wait for one
 moment, expiry                   a time in the past, and the end of a certificate

@@ -11,12 +11,6 @@ from conclave.wording import counted
 
 LATEST: Final = "latest"
 """In place of a path: the cluster's scheduled backups."""
-S3_SCHEME: Final = "s3://"
-
-
-def is_s3(location: object) -> bool:
-    """Whether a value is the URL of a place in an object store, instead of a path."""
-    return isinstance(location, str) and location.startswith(S3_SCHEME)
 
 
 def recipients_in(text: str) -> list[str]:

@@ -10,7 +10,7 @@ import os
 from collections.abc import Mapping
 from typing import Final
 
-from conclave.cluster.model.backup import is_s3
+from conclave.cluster.model.location import is_object_url
 
 PREFIX: Final = "AWS_"
 SECRETS: Final = (
@@ -28,7 +28,7 @@ _withheld: Final[dict[str, str]] = {}
 
 def withhold_for(location: str) -> None:
     """Call it with each `--backup-to`. The credentials stay withheld after a change of it."""
-    if is_s3(location):
+    if is_object_url(location):
         _withheld.update({k: v for k, v in os.environ.items() if k.startswith(PREFIX)})
 
 

@@ -9,8 +9,9 @@ from pathlib import Path
 from types import ModuleType
 from typing import Final
 
-from conclave.cluster.model.backup import S3_SCHEME, is_s3, recipients_in
+from conclave.cluster.model.backup import recipients_in
 from conclave.cluster.model.errors import BadRequest
+from conclave.cluster.model.location import is_object_url, split_url
 
 EVERY_MS_MAX: Final = 366 * 86_400_000
 KEEP_MAX: Final = 10_000
@@ -33,7 +34,7 @@ CREDENTIALS: Final = (
 
 def lag_max_ms(lag_ms: int, location: str) -> int:
     """The value of `--backup-lag`, or its default."""
-    return lag_ms or (S3_LAG_MS if is_s3(location) else LAG_MS)
+    return lag_ms or (S3_LAG_MS if is_object_url(location) else LAG_MS)
 
 
 def check_schedule(every_ms: int, keep: int, lag_ms: int) -> None:
@@ -54,13 +55,13 @@ def check_location(location: str, *, is_required: bool) -> None:
             "--backup-every requires --backup-to",
             hint="add --backup-to DIR, preferably on another disk than the data",
         )
-    if is_s3(location):
+    if is_object_url(location):
         check_s3_url(location)
 
 
 def check_s3_url(url: str) -> None:
     """The message does not repeat the URL, which may have a password."""
-    bucket, _, prefix = url.removeprefix(S3_SCHEME).rstrip("/").partition("/")
+    _, bucket, prefix = split_url(url)
     if "@" in url and ":" in bucket:
         raise BadRequest(
             "an S3 URL must not contain credentials",
@@ -128,7 +129,7 @@ def check_outside(directory: str, data: Path) -> None:
 
 def check_writable(location: str, data: Path) -> None:
     """Check a new `--backup-to`, without a request."""
-    if is_s3(location):
+    if is_object_url(location):
         check_s3_access(location)
         return
     check_outside(location, data)

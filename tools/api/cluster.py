@@ -40,7 +40,6 @@ from conclave.cluster.model.backup import (
     SnapshotRow,
     SnapshotStatus,
     Verification,
-    is_s3,
 )
 from conclave.cluster.model.diagnosis import DiagnosisDocument
 from conclave.cluster.model.document import (
@@ -59,6 +58,7 @@ from conclave.cluster.model.document import (
 from conclave.cluster.model.errors import BadRequest, NoSuchNode, NotRunning, WaitTimeout
 from conclave.cluster.model.external import known_endpoints
 from conclave.cluster.model.link_selector import is_link
+from conclave.cluster.model.location import is_object_url
 from conclave.cluster.model.moment import pinned, with_zone
 from conclave.cluster.model.reconfigured import Reconfigured
 from conclave.cluster.model.recovery import Recovery
@@ -719,7 +719,7 @@ class Cluster(Nodes):
         """
         for name, value in settings.items():
             is_directory = name == "backup_to" and isinstance(value, str) and value
-            if (is_directory and not is_s3(value)) or isinstance(value, os.PathLike):
+            if (is_directory and not is_object_url(value)) or isinstance(value, os.PathLike):
                 settings[name] = _absolute(value)
         return self.client.reconfigure(settings)
 
@@ -904,7 +904,7 @@ def _start(
         nodes = usual_size(name, settings.get("directory", ""), ephemeral=ephemeral)
     config = replace(usual, nodes=nodes, **settings)
     if source := config.seed_path:
-        location = source if is_s3(source) else os.path.abspath(source)
+        location = source if is_object_url(source) else os.path.abspath(source)
         flush_changes_into(location, times=config.seed_at is not None)
     owner = os.getpid() if config.ephemeral else None
     timeout_s = None if ready_timeout is None else seconds(ready_timeout)
@@ -915,11 +915,11 @@ def _start(
 
 def _backup(path: str | os.PathLike[str]) -> str:
     is_latest = path == LATEST and not os.path.lexists(path)
-    return str(path) if is_latest or is_s3(path) else _absolute(path)
+    return str(path) if is_latest or is_object_url(path) else _absolute(path)
 
 
 def _directory(path: str | os.PathLike[str] | None) -> str | None:
-    return None if path is None else str(path) if is_s3(path) else _absolute(path)
+    return None if path is None else str(path) if is_object_url(path) else _absolute(path)
 
 
 def _state(

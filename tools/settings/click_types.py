@@ -10,7 +10,8 @@ from typing import TypeVar
 
 import click
 
-from conclave.cluster.model.backup import LATEST, is_s3
+from conclave.cluster.model.backup import LATEST
+from conclave.cluster.model.location import is_object_url
 from conclave.cluster.settings.backups import check_s3_url
 from conclave.duration import parse_duration
 from conclave.tools.settings.quantity import parse_offset, parse_share, parse_size, parse_throughput
@@ -52,7 +53,7 @@ class Location(PathType):
         ctx: click.Context | None,
     ) -> str | bytes | os.PathLike[str]:
         """Check a path as click does. The message for a bad URL does not repeat it."""
-        if is_s3(value):
+        if is_object_url(value):
             check_s3_url(url := str(value))
             return url.rstrip("/")
         if not os.path.lexists(value) and (scheme := re.match(r"\w+:/+", os.fspath(value))):

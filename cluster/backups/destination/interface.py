@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import IO, Protocol
 
 from conclave.cluster.backups.destination.directory import Directory
-from conclave.cluster.model.backup import is_s3
+from conclave.cluster.model.location import is_object_url
 from conclave.cluster.settings.backups import check_s3_access
 
 
@@ -48,7 +48,7 @@ def destination_at(location: str) -> Destination:
     Raises:
         BadRequest: S3 cannot be used.
     """
-    if not is_s3(location):
+    if not is_object_url(location):
         return Directory(Path(location))
     check_s3_access(location)
     from conclave.cluster.backups.destination.s3 import Bucket  # obstore is optional

@@ -20,7 +20,7 @@ from obstore.exceptions import BaseError
 from obstore.store import S3Store
 
 from conclave import progress
-from conclave.cluster.model.backup import S3_SCHEME
+from conclave.cluster.model.location import split_url
 
 CONNECT_S: Final = 5
 REQUEST_S: Final = 15
@@ -41,7 +41,7 @@ class Bucket:
 
     def __init__(self, url: str) -> None:
         self.location = url.rstrip("/")
-        self._bucket, _, self._prefix = self.location.removeprefix(S3_SCHEME).partition("/")
+        _, self._bucket, self._prefix = split_url(url)
 
     @cached_property
     def _quick(self) -> S3Store:

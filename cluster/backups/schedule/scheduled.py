@@ -48,9 +48,10 @@ from conclave.cluster.directories.missing import mount_point
 from conclave.cluster.host.event import rfc3339
 from conclave.cluster.host.ownership import make_folder
 from conclave.cluster.host.refusal import FULL
-from conclave.cluster.model.backup import ListedSnapshot, is_s3
+from conclave.cluster.model.backup import ListedSnapshot
 from conclave.cluster.model.errors import Degraded
 from conclave.cluster.model.hints import command
+from conclave.cluster.model.location import is_object_url
 from conclave.cluster.resources.scratch import Scratch
 from conclave.cluster.settings.backups import check_outside
 from conclave.cluster.settings.config import ClusterPaths
@@ -104,7 +105,7 @@ def take(choose: Choose, settings: Settings) -> Outcome:
     """
     with files.writing(f"a backup to {settings.location}", ELSEWHERE), ExitStack() as stack:
         scratch = Path(settings.location)
-        if settings.encrypt_to or is_s3(settings.location):
+        if settings.encrypt_to or is_object_url(settings.location):
             scratch = stack.enter_context(Scratch(ClusterPaths(settings.data, Path()))).path
         series = _Series(settings, scratch)
         began = rfc3339(datetime.now(UTC))

@@ -16,9 +16,10 @@ from conclave.cluster.backups.catalogue import directory_of
 from conclave.cluster.directories.known_clusters import describe
 from conclave.cluster.entry.operations import Operations
 from conclave.cluster.methods.data import EXCLUSIVE_BUMP, RestoreSnapshot
-from conclave.cluster.model.backup import LATEST, RestoredSnapshot, is_s3
+from conclave.cluster.model.backup import LATEST, RestoredSnapshot
 from conclave.cluster.model.errors import BadRequest, NoCluster
 from conclave.cluster.model.hints import Hint, command, then
+from conclave.cluster.model.location import is_object_url
 from conclave.cluster.model.moment import pinned
 from conclave.cluster.model.recovery import has_done
 from conclave.tools.cli.backup.output import contents_text, result_lines, working
@@ -119,7 +120,7 @@ def _no_cluster(name: str, params: RestoreSnapshot) -> Failure:
     """The hint creates the cluster with the same state."""
     source = directory_of(name, describe(name).directory) if params.path == LATEST else params.path
     hint = command("ls")
-    if is_s3(source) or os.path.exists(source):
+    if is_object_url(source) or os.path.exists(source):
         hint = command(
             "up",
             from_snapshot=source,

@@ -10,8 +10,8 @@ from typing import IO, TYPE_CHECKING, Any, TypeVar
 
 import click
 
-from conclave.cluster.model.backup import is_s3
 from conclave.cluster.model.hints import Hint, command
+from conclave.cluster.model.location import is_object_url
 from conclave.cluster.model.moment import with_zone
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.settings.click_types import KEY_FILE, means_latest
@@ -81,7 +81,7 @@ def check_time(options: Mapping[str, Any]) -> None:
 
 def absolute(source: str) -> str:
     """A source as a job takes it."""
-    return source if means_latest(source) or is_s3(source) else os.path.abspath(source)
+    return source if means_latest(source) or is_object_url(source) else os.path.abspath(source)
 
 
 def stream_of(file: str, params: OnState) -> IO[bytes] | None:

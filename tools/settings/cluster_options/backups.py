@@ -8,7 +8,8 @@ from typing import Any
 
 import click
 
-from conclave.cluster.model.backup import is_s3, recipients_in
+from conclave.cluster.model.backup import recipients_in
+from conclave.cluster.model.location import is_object_url
 from conclave.cluster.settings.backups import KEEP_MAX
 from conclave.cluster.settings.config import OF_BACKUPS, ClusterConfig, check_new_backups
 from conclave.tools.settings.click_types import Location, click_type, whole_duration
@@ -101,7 +102,7 @@ def check_backups(wanted: ClusterConfig, base: ClusterConfig) -> None:
         BadRequest: backups cannot be written with them.
     """
     check_new_backups(wanted, base)
-    if is_s3(wanted.backup_to) and wanted.backup_to != base.backup_to:
+    if is_object_url(wanted.backup_to) and wanted.backup_to != base.backup_to:
         from conclave.cluster.backups.jobs import probe_destination  # few commands need it
 
         probe_destination(wanted.backup_to)
