@@ -1,6 +1,7 @@
 """The *destination* of scheduled backups: a directory, or a prefix in an S3 bucket.
 
 interface    what both offer, and `destination_at`, which chooses one
+errors       tells the failure of one file from that of the whole destination
 directory    files on a disk
 s3           objects, through obstore
 encryption   age, through pyrage

@@ -2,15 +2,27 @@
 
 from __future__ import annotations
 
+import errno
 import os
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import IO, Final
 
 from conclave.atomic_file import replacing, sync_path
+from conclave.cluster.backups.destination.errors import ObjectError, delete_each
+from conclave.cluster.model.hints import Hint
 
 SCANS_MAX: Final = 4
 DRAFT: Final = ".conclave-draft"
+OF_ONE_FILE: Final = {
+    errno.EACCES: "check the owner and the permissions of the file and its directory",
+    errno.EPERM: "check the owner and the attributes of the file",
+    errno.EIO: "check the disk",
+    errno.EISDIR: "move this directory elsewhere",
+    errno.ELOOP: "replace the symbolic link by the file",
+}
+"""The hints for the errors that may leave the other files usable."""
 
 
 class Directory:
@@ -40,12 +52,13 @@ class Directory:
             return [each.name for each in entries if each.is_dir(follow_symlinks=False)]
 
     def read(self, name: str, start: int, size: int) -> bytes:
-        with self.opened(name) as file:
+        with self.opened(name) as file, _concerning(self._root / name):
             file.seek(start)
             return file.read(size)
 
     def opened(self, name: str) -> IO[bytes]:
-        return open(os.open(self._root / name, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK), "rb")
+        with _concerning(path := self._root / name):
+            return open(os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK), "rb")
 
     def write(self, name: str, content: bytes) -> None:
         path = self._root / name
@@ -59,8 +72,21 @@ class Directory:
         sync_names(self._root)
 
     def delete(self, names: list[str]) -> None:
-        for name in names:
-            (self._root / name).unlink(missing_ok=True)
+        delete_each(names, self._delete)
+
+    def _delete(self, name: str) -> None:
+        with _concerning(path := self._root / name):
+            path.unlink(missing_ok=True)
+
+
+@contextmanager
+def _concerning(path: Path) -> Iterator[None]:
+    try:
+        yield
+    except OSError as error:
+        if (hint := OF_ONE_FILE.get(error.errno or 0)) is None:
+            raise
+        raise ObjectError(error.errno, str(error.strerror), Hint(hint), str(path)) from None
 
 
 def sync_names(directory: Path) -> None:

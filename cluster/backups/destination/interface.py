@@ -13,7 +13,10 @@ from conclave.cluster.settings.backups import check_s3_access
 
 class Destination(Protocol):
     """Names are relative, with `/` after a folder. A file appears whole or not at all, and is
-    durable when its method returns. All methods may raise `OSError`, with a `strerror`."""
+    durable when its method returns. All methods may raise `OSError`, with a `strerror`.
+
+    An `errors.ObjectError` concerns only the named file, and so does `FileNotFoundError`. Reads
+    from the stream of `opened` raise them too."""
 
     location: str
     """As the user has named it, without a `/` at the end."""
@@ -39,7 +42,11 @@ class Destination(Protocol):
         """Take over a file that was synced. For a directory, it is on the same disk."""
 
     def delete(self, names: list[str]) -> None:
-        """Delete files, in their order. They need not exist."""
+        """Delete files, in their order. They need not exist.
+
+        Raises:
+            NotDeleted: some have stayed. All names were tried.
+        """
 
 
 def destination_at(location: str) -> Destination:

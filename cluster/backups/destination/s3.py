@@ -20,6 +20,8 @@ from obstore.exceptions import BaseError
 from obstore.store import S3Store
 
 from conclave import progress
+from conclave.cluster.backups.destination.errors import ObjectError, delete_each
+from conclave.cluster.model.hints import Hint
 from conclave.cluster.model.location import split_url
 
 CONNECT_S: Final = 5
@@ -32,6 +34,11 @@ PARTS_AT_ONCE: Final = 3
 RETRIES: Final = 3
 ERRNOS: Final = {"400": errno.EINVAL, "401": errno.EACCES, "403": errno.EACCES, "404": errno.ENXIO}
 """By HTTP status. A missing bucket is not a missing file."""
+OF_ONE_OBJECT: Final = {
+    "InvalidObjectState": "restore the object from its archive class",
+    "AccessDenied": "check the policies of the bucket and of its key, and the object's lock",
+    "403": "check the policies of the bucket and of its key",
+}
 
 
 class Bucket:
@@ -76,11 +83,11 @@ class Bucket:
             return self._quick.list_with_delimiter(folder or None)
 
     def read(self, name: str, start: int, size: int) -> bytes:
-        with _requesting():
+        with _requesting(f"{self.location}/{name}"):
             return bytes(self._patient.get_range(name, start=start, length=size))
 
     def opened(self, name: str) -> IO[bytes]:
-        with _requesting():
+        with _requesting(f"{self.location}/{name}"):
             size = self._quick.head(name)["size"]
         return io.BufferedReader(_Download(self, name, size), min(size + 1, PART_BYTES))
 
@@ -98,8 +105,11 @@ class Bucket:
             self._patient.put(name, parts, chunk_size=PART_BYTES, max_concurrency=PARTS_AT_ONCE)
 
     def delete(self, names: list[str]) -> None:
-        with _requesting():
-            self._quick.delete(names)
+        delete_each(names, self._delete)
+
+    def _delete(self, name: str) -> None:
+        with _requesting(f"{self.location}/{name}"):
+            self._quick.delete(name)
 
 
 class _Download(io.RawIOBase):
@@ -133,7 +143,7 @@ class _Download(io.RawIOBase):
 
 
 @contextmanager
-def _requesting() -> Iterator[None]:
+def _requesting(url: str | None = None) -> Iterator[None]:
     """Shorten the errors. A response may repeat the request, with the session token."""
     try:
         yield
@@ -144,7 +154,12 @@ def _requesting() -> Iterator[None]:
             is_missing = isinstance(error, FileNotFoundError) and "NoSuchBucket" not in text
             number = errno.ENOENT if is_missing else ERRNOS.get(status[2], errno.EIO)
             reason = f"{said[2].rstrip('.')} ({said[1]})" if said else status[1]
+            if url and (hint := OF_ONE_OBJECT.get(said[1] if said else status[2])):
+                raise ObjectError(number, reason, Hint(hint), url) from None
             raise OSError(number, reason) from None
+        if url and (said := re.search(r"for key .*?: (.*) \(code: AccessDenied", text)):
+            hint = OF_ONE_OBJECT["AccessDenied"]
+            raise ObjectError(errno.EACCES, said[1], Hint(hint), url) from None
         if server := re.search(r"Error performing \w+ (\w+://)(?:[^/@ ]*@)?([^/ ]+)", text):
             causes = re.findall(r'message: "([^"]+)"|(InvalidCertificate)', text)
             cause = "timed out" if "kind: Timeout" in text else "".join(causes[-1:] and causes[-1])

@@ -1,0 +1,54 @@
+"""The failures of a destination that have a remedy, or that leave its other files usable."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+
+from conclave.cluster.model.hints import Hint
+
+
+class DestinationError(OSError):
+    """A request has failed, and `hint` says what to do. `strerror` is the reason.
+
+    Unless it is an `ObjectError`, the next request would fail too: the server is unreachable, the
+    bucket does not exist, or the credentials are rejected.
+    """
+
+    def __init__(self, number: int | None, reason: str, hint: Hint) -> None:
+        super().__init__(number, reason)
+        self.hint = hint
+
+
+class ObjectError(DestinationError):
+    """The failure concerns one file alone: it is archived, forbidden, or locked."""
+
+    def __init__(self, number: int | None, reason: str, hint: Hint, url: str) -> None:
+        """`url` is the file's path if the destination is a directory."""
+        super().__init__(number, reason, hint)
+        self.url = url
+
+
+class NotDeleted(ObjectError):
+    """Some files have stayed, and the others are deleted. It describes the first that stayed."""
+
+    def __init__(self, stayed: dict[str, ObjectError]) -> None:
+        """`stayed` has the failure of each file, by its name in the destination."""
+        first = next(iter(stayed.values()))
+        super().__init__(first.errno, str(first.strerror), first.hint, first.url)
+        self.stayed = stayed
+
+
+def delete_each(names: Iterable[str], delete: Callable[[str], object]) -> None:
+    """Call a function for each name, also after an `ObjectError`.
+
+    Raises:
+        NotDeleted: there was such an error.
+    """
+    stayed = {}
+    for name in names:
+        try:
+            delete(name)
+        except ObjectError as error:
+            stayed[name] = error
+    if stayed:
+        raise NotDeleted(stayed)
