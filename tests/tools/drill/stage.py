@@ -63,6 +63,14 @@ class Stage:
             self.store.serve(request, self.now_ns)
         self._record(request, None)
 
+    def abandon(self, *, is_applied: bool) -> Request:
+        """Send a random write that gets no response. `disturb` can apply it later."""
+        request = self._mix.write()
+        if is_applied:
+            self.store.serve(request, self.now_ns)
+        self._record(request, None)
+        return request
+
     def disturb(self, request: Request = THEIRS) -> None:
         """Let another program use the store."""
         self.store.serve(request, self.now_ns)

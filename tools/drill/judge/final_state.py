@@ -4,7 +4,7 @@ After the load, the probe (the drill's clients) watches all changes again from t
 *replay*. Each value is written at most once, so a look-up by value finds a write's revisions:
 
     acknowledged at 7   found at 7             kept
-    acknowledged at 7   not found              lost
+    acknowledged at 7   not found              lost, if the replay has reached the run's last write
     acknowledged at 7   found at 7 and 9       duplicated
     no answer           found at 7             unknown, applied
     no answer           not found              unknown, not applied
@@ -61,7 +61,7 @@ class FinalState:
         subscriptions: dict[str, list[WatchSpan]] = defaultdict(list)
         for span in watch_spans(history.watches):
             subscriptions[span.created.subscription].append(span)
-        last = max((_due(span) for spans in subscriptions.values() for span in spans), default=0)
+        last = _last_revision(history)
         ranges = [
             _watched_range(name, spans, self.since, last) for name, spans in subscriptions.items()
         ]
@@ -70,6 +70,9 @@ class FinalState:
             self._add(each)
         self.final = 0 < last == self.until
         """Whether the changes reach the last write of the run."""
+        is_replayed = any(each.name == REPLAY and each.until == last for each in ranges)
+        self._missing = WriteOutcome.LOST if self.final and is_replayed else WriteOutcome.UNDECIDED
+        """The outcome of an acknowledged write that is not among the changes."""
 
     def revisions_of(self, operation: Operation) -> list[int]:
         """Return the revisions in which the values of an operation were written."""
@@ -86,13 +89,12 @@ class FinalState:
             if not revisions:
                 return WriteOutcome.UNDECIDED
             return WriteOutcome.DUPLICATED if len(revisions) > len(values) else WriteOutcome.KEPT
-        beyond = response.revision > self.until and not self.final
-        if response.revision < self.since or beyond or not changes_anything(response):
+        if response.revision < self.since or not changes_anything(response):
             return WriteOutcome.UNDECIDED
         if not values:
-            return WriteOutcome.KEPT if response.revision in self.events else WriteOutcome.LOST
+            return WriteOutcome.KEPT if response.revision in self.events else self._missing
         if not revisions:
-            return WriteOutcome.LOST
+            return self._missing
         return (
             WriteOutcome.KEPT
             if revisions == [response.revision] * len(values)
@@ -142,10 +144,16 @@ def _watched_range(name: str, spans: Sequence[WatchSpan], first: int, last: int)
     return WatchedRange(name, spans, since, until if until >= since else 0)
 
 
-def _due(span: WatchSpan) -> int:
-    """Return the revision up to which the probe waited for all changes; 0 = it did not wait."""
-    ends = (record for record in span.records if isinstance(record, WatchEnded))
-    return max((record.due_revision for record in ends), default=0)
+def _last_revision(history: History) -> int:
+    """Return the revision of the write that the probe sent after the load; 0 = it is not known.
+
+    That write is the latest one to be acknowledged, and the watchers have waited for it. Its
+    revision need not be the highest, because a store that loses writes uses their revisions again.
+    """
+    writes = acknowledged_writes(history.operations)
+    _, latest = max(writes, key=lambda write: write[0].start_ns, default=(None, 0))
+    awaited = {each.due_revision for each in history.watches if isinstance(each, WatchEnded)}
+    return latest if latest in awaited else 0
 
 
 def puts_in(operation: Operation) -> Iterator[Put]:

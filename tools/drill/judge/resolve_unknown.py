@@ -5,6 +5,7 @@
     no trace of an unanswered write         the write failed, if all changes of the run are known
     all keys of the run deleted at once     another program deleted them
     changes after the run's last write      nothing: they are left out
+    a watch that ended before that write    nothing about the changes that it has not received
 
 This spares the checks of `tools.check` a long search after an outage. It hides no violation: an
 answer that contradicts the store's own changes is still found.
@@ -29,6 +30,7 @@ from conclave.tools.check.history import (
     Txn,
     WatchCanceled,
     WatchCreated,
+    WatchEnded,
     WatchRecord,
     WatchResponse,
 )
@@ -42,8 +44,13 @@ OTHERS: Final = "others"
 def with_known_outcomes(history: History) -> History:
     """Resolve unknown outcomes. If the store's changes are not known, only mark the store as
     shared."""
-    history = replace(history, baseline=replace(history.baseline, shared=True))
     final_state = FinalState(history)
+    history = replace(
+        history,
+        baseline=replace(history.baseline, shared=True),
+        # A watch then answers only for the revisions that it has received.
+        watches=tuple(each for each in history.watches if not isinstance(each, WatchEnded)),
+    )
     if final_state.until < final_state.since:
         return history
     resolver = OutcomeResolver(history, final_state)

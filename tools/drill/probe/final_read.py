@@ -27,8 +27,6 @@ from conclave.tools.drill.probe.watcher import Watcher
 CLIENT: Final = "ending"
 HASH: Final = "/etcdserverpb.Maintenance/HashKV"
 AGAIN_S: Final = 0.1
-LOST_AFTER_S: Final = 10.0
-"""A change that no watcher has received after this time counts as lost. Before, it may be late."""
 
 
 class Compacted(Exception):
@@ -65,7 +63,10 @@ class FinalRead:
         """What could not be read."""
 
     async def look(self, watchers: Sequence[Watcher], value: bytes, patience_s: float) -> bool:
-        """Read the final state; False = it is not known, and `missing` says why."""
+        """Read the final state; False = it is not known, and `missing` says why.
+
+        A member that does not respond leaves it known, because the replay has all changes.
+        """
         try:
             async with asyncio.timeout(patience_s):
                 last = await self._last_write(value)
@@ -84,7 +85,7 @@ class FinalRead:
             for connection in self._connections:
                 group.create_task(self._read_member(connection, last, patience_s))
         await self.delete_keys()
-        return replay.shown >= last
+        return all(each.shown >= last for each in (*watchers, replay))
 
     async def _last_write(self, value: bytes) -> int:
         """Write until a write is acknowledged. Each attempt is recorded."""
@@ -104,10 +105,11 @@ class FinalRead:
             async with asyncio.timeout(patience_s):
                 await watcher.reach(last)
         except TimeoutError:
-            self.missing.append(f"{watcher.name} received nothing after revision {watcher.shown}")
-            if patience_s < LOST_AFTER_S:
-                last = watcher.shown
-        watcher.finish(last)
+            self.missing.append(
+                f"{watcher.name} reached revision {watcher.shown} of {last} within {patience_s:g} s"
+            )
+        # No timeout shows that a change is lost, because the member may only be slow.
+        watcher.finish(last if watcher.shown >= last else 0)
 
     async def _read_member(self, connection: ProbeConnection, last: int, patience_s: float) -> None:
         """Read all keys from one member, and its hash."""

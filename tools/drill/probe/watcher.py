@@ -72,7 +72,7 @@ class Watcher:
             await self._heard.wait()
 
     def finish(self, due_revision: int) -> None:
-        """Stop. Changes up to `due_revision` that are missing now count as lost (0 = none do)."""
+        """Stop. `due_revision` is the run's last write if the watcher has reached it, or 0."""
         self._finished = True
         self._following.cancel()
         self._end_watch(monotonic_ns(), due_revision)

@@ -45,8 +45,8 @@ class HoldingRelay:
         writer.close()
 
 
-async def record_with_a_held_watch(address: str, recorder: Recorder) -> tuple[int, list[str]]:
-    """What the watcher has received, and what was missing."""
+async def record_with_a_held_watch(address: str, recorder: Recorder) -> tuple[bool, list[str]]:
+    """Whether the final state is known, and what was missing."""
     relay = HoldingRelay(address)
     async with await asyncio.start_server(relay.accept, "127.0.0.1", 0) as server:
         port = server.sockets[0].getsockname()[1]
@@ -58,19 +58,19 @@ async def record_with_a_held_watch(address: str, recorder: Recorder) -> tuple[in
         await watcher.wait_created()
         relay.open.clear()
         final_read = FinalRead([direct], recorder, KEYS, 0)
-        await final_read.look([watcher], b"last", patience_s=1.0)
+        known = await final_read.look([watcher], b"last", patience_s=1.0)
         relay.open.set()
         through.close()
         direct.close()
-    return watcher.shown, final_read.missing
+    return known, final_read.missing
 
 
 @pytest.mark.e2e
 def test_change_without_time_to_arrive_is_late_and_not_lost(tmp_path: Path) -> None:
     with running_etcd(tmp_path) as etcd, open(tmp_path / "history", "w+b") as file:
-        shown, missing = asyncio.run(record_with_a_held_watch(etcd.address, Recorder(file)))
+        known, missing = asyncio.run(record_with_a_held_watch(etcd.address, Recorder(file)))
         file.seek(0)
         ends = [record for record in read_history(file).watches if isinstance(record, WatchEnded)]
 
-    assert "watcher received nothing after revision 0" in missing
-    assert [end.due_revision for end in ends if end.stream.startswith("watcher.")] == [shown]
+    assert (known, missing) == (False, ["watcher reached revision 0 of 2 within 1 s"])
+    assert [end.due_revision for end in ends if end.stream.startswith("watcher.")] == [0]
