@@ -123,7 +123,8 @@ test-languages: compile
 
 ##@ Search for bugs in conclave
 .PHONY: sim sim-coverage sim-determinism sim-mutants
-.PHONY: differential drills busy-kills operations operations-connected operations-backups
+.PHONY: differential drills busy-kills overloaded-drills
+.PHONY: operations operations-connected operations-backups
 .PHONY: operations-times operations-members test-site recoveries stalls blind-test repair-test fuzz
 
 # The argument is the default number of seeds.
@@ -163,6 +164,10 @@ drills: .venv/installed
 ## busy-kills: Check that drills report each of 200 elections on busy CPUs [RUNS]
 busy-kills: compile
 	$(MODULE) tests.sequences.busy_kills $(RUNS:%=--runs %)
+
+## overloaded-drills: Check that none of 100 drills on a slow cluster is violated [SEEDS FIRST]
+overloaded-drills: compile
+	$(MODULE) tests.sequences.overloaded_drills $(call SEED_RANGE,100)
 
 ## operations: Run 300 sequences of operations and faults [SEED SEEDS FIRST JOBS ETCD]
 operations: compile
