@@ -59,6 +59,13 @@ def format_measured(milliseconds: float | None) -> str:
     return format_duration(1e3 * round(seconds))
 
 
+def format_together(*milliseconds: float) -> str:
+    """Measured durations, each with the digits of `format_measured`: `4.2 / 231 ms`."""
+    *first, last = map(format_measured, milliseconds)
+    unit = " ms" if last.endswith(" ms") else ""
+    return " / ".join([*(each.removesuffix(unit) for each in first), last])
+
+
 def same_decimals(a: float, b: float, least: int) -> tuple[str, str]:
     """Two numbers with the same decimals: at least so many, and enough to tell them apart."""
     for decimals in range(least, least + DECIMALS_MORE + 1):

@@ -361,7 +361,7 @@ def _slow_disk_reason(member: MemberFacts, limits: Limits) -> HealthReason | Non
 
 
 def _disk_text(member: MemberFacts) -> str:
-    return f"has a stalled disk: a write has waited {_age_text(member.disk_wait_ms)}"
+    return f"has a stalled disk: a write has waited for {format_measured(member.disk_wait_ms)}"
 
 
 def _no_commit_text(cluster: ClusterFacts) -> str:
@@ -387,7 +387,7 @@ def _delay_reason(member: MemberFacts, stalled_ms: float, limits: Limits) -> Hea
             member, "behind", f"is {behind_ms / 1e3:.1f} s behind the leader's log"
         )
     if member.round_trip_ms is not None and member.round_trip_ms > limits.round_trip_ms:
-        text = f"is slow: a round trip to the leader takes {member.round_trip_ms:.0f} ms"
+        text = f"is slow: a round trip to the leader takes {format_measured(member.round_trip_ms)}"
         return _member_reason(member, "late", text)
     return None
 

@@ -44,6 +44,7 @@ from conclave.cluster.settings.reach import is_known
 from conclave.cluster.settings.tls import examine as examine_tls
 from conclave.cluster.supervisor.health_disks import disk_at
 from conclave.node.kernel import LOOPBACK_FIX, loopback_refusal, needed_calls
+from conclave.percentile import percentile
 from conclave.store.space import size_of_tree
 from conclave.tools.cli.launch_progress import find_program
 from conclave.tools.kube.stand_in import namespaces
@@ -383,7 +384,7 @@ def sync_times_ms(directory: Path) -> list[float]:
 
 def judge_sync(times: Sequence[float]) -> Finding:
     """A slow disk limits the write rate."""
-    median, worst = times[len(times) // 2], times[-1]
+    median, worst = percentile(times, 0.5), times[-1]
     detail = f"p50 {median:.2f} ms, worst of {len(times)} {worst:.2f} ms"
     if median > SYNC_SLOW_MS:
         return Finding(

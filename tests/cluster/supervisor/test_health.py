@@ -58,7 +58,7 @@ def test_single_member_needs_no_contact() -> None:
         ({"round_trip_ms": 600.0}, "late", "degraded", "takes 600 ms"),
         ({"behind_ms": 1_500.0}, "behind", "degraded", "n3 is 1.5 s behind"),
         ({"disk_wait_ms": 1_500.0}, "behind", "degraded", "n3 has a stalled disk"),
-        ({"disk_wait_ms": 6_500.0}, "stalled", "unavailable", "a write has waited for 6.5 s"),
+        ({"disk_wait_ms": 6_500.0}, "stalled", "unavailable", "a write has waited for 6.50 s"),
     ],
 )
 def test_one_ill_member_degrades_the_cluster(

@@ -98,8 +98,8 @@ def link_rows(status: StatusDocument) -> list[list[Text]]:
 
 
 def brief(milliseconds: float) -> str:
-    """Milliseconds in at most four characters."""
-    return f"{milliseconds:.1f}" if milliseconds < 10 else f"{milliseconds:.0f}"
+    """A measured duration in a table whose caption names milliseconds as the unit."""
+    return format_measured(milliseconds).removesuffix(" ms").replace(" ", "")
 
 
 def event_row(event: Event) -> Text:

@@ -27,7 +27,13 @@ from conclave.tools.terminal.view.reach_view import reach_lines
 from conclave.tools.terminal.view.service_view import service_lines
 from conclave.tools.terminal.view.table import flowing, printable, wrap
 from conclave.tools.terminal.view.titled_table import titled_table
-from conclave.wording import counted, format_bytes, format_duration, format_measured
+from conclave.wording import (
+    counted,
+    format_bytes,
+    format_duration,
+    format_measured,
+    format_together,
+)
 
 if TYPE_CHECKING:
     from conclave.cluster.model.document import LinkDocument, NodeDocument, StatusDocument
@@ -268,7 +274,7 @@ def applied_cell(node: NodeDocument, _: Paint) -> str:
 def rtt_cell(node: NodeDocument, _: Paint) -> str:
     """Round trip of heartbeats, median and 99th percentile, and the unanswered ones if any."""
     p50, p99 = node["hb_rtt"]["p50_ms"], node["hb_rtt"]["p99_ms"]
-    parts = [] if p50 is None or p99 is None else [f"{p50:.2f} / {p99:.1f} ms"]
+    parts = [] if p50 is None or p99 is None else [format_together(p50, p99)]
     if ratio := node["hb_rtt"]["unanswered_ratio"]:
         parts.append(f"{ratio:.0%} unanswered")
     return ", ".join(parts) or NONE
@@ -277,7 +283,7 @@ def rtt_cell(node: NodeDocument, _: Paint) -> str:
 def fsync_cell(node: NodeDocument, paint: Paint) -> str:
     """The 99th percentile of finished syncs, or for how long the disk has stalled."""
     if stalled_ms := node["disk_stalled_ms"]:
-        return paint(f"stalled {format_duration(stalled_ms)}", "red")
+        return paint(f"stalled {format_measured(stalled_ms)}", "red")
     return format_measured(node["fsync_p99_ms"])
 
 

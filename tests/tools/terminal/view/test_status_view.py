@@ -30,7 +30,7 @@ def test_status_lines_headline_and_row() -> None:
     )
     assert lines[1].split()[:3] == ["NODE", "ROLE", "STATE"]
     assert " ".join(row_of(lines, "n1").split()) == (
-        "n1 follower running healthy 24112 4m12s 0 18204 0 8.2 ms 0.21 / 0.9 ms 1.8 ms 2% 61M"
+        "n1 follower running healthy 24112 4m12s 0 18204 0 8.2 ms 0.2 / 0.9 ms 1.8 ms 2% 61M"
         " 20K / 2.0G 3.7.1 127.0.0.1:2379 -"
     )
 
