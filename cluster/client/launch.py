@@ -192,9 +192,12 @@ def with_absolute_directory(config: ClusterConfig) -> ClusterConfig:
     Raises:
         Conflict: the cluster's data is missing.
     """
+    from conclave.cluster.settings.backups import absolute_location
+
     for name in ("backup_to", "seed_path", "seed_identity"):
         if (path := getattr(config, name)) and not is_object_url(path):
-            absolute: dict[str, Any] = {name: str(Path(path).absolute())}
+            whole = str(Path(path)) if os.path.isabs(path) else absolute_location(path)
+            absolute: dict[str, Any] = {name: whole}
             config = replace(config, **absolute)
     if not config.ephemeral:
         check_location(config.name, Path(config.directory) if config.directory else None)

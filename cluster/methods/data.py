@@ -39,7 +39,7 @@ from conclave.cluster.model.document import (
     Alarm,
 )
 from conclave.cluster.model.errors import BadRequest
-from conclave.cluster.model.location import is_object_url
+from conclave.cluster.model.location import check_spelling, is_object_url
 from conclave.cluster.model.recovery import Bump, Recovery, Replaced
 from conclave.cluster.model.restored_keys import PastKeys, RestoredKeys, RevisionAt, as_bytes
 
@@ -88,7 +88,8 @@ def _check_absolute(params: Params, *names: str) -> None:
 
 
 def _check_location(params: Params, name: str, *, accepts_latest: bool = True) -> None:
-    value = getattr(params, name)
+    if (value := getattr(params, name)) is not None:
+        check_spelling(value)
     if not (is_object_url(value) or (accepts_latest and value == LATEST)):
         _check_absolute(params, name)
 

@@ -68,6 +68,7 @@ WarningCode: TypeAlias = Literal[
     "certificate-expiring",
     "mixed-versions",
     "backup-checksums-only",
+    "backup-local",
     "repair-paused",
     "repair-abandoned",
 ]

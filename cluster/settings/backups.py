@@ -11,7 +11,7 @@ from typing import Final
 
 from conclave.cluster.model.backup import recipients_in
 from conclave.cluster.model.errors import BadRequest
-from conclave.cluster.model.location import is_object_url, split_url
+from conclave.cluster.model.location import check_spelling, is_object_url, split_url
 
 EVERY_MS_MAX: Final = 366 * 86_400_000
 KEEP_MAX: Final = 10_000
@@ -44,6 +44,14 @@ def check_schedule(every_ms: int, keep: int, lag_ms: int) -> None:
         raise BadRequest(f"--backup-keep {keep}: use 1 to {KEEP_MAX}, or auto")
     if lag_ms and not LAG_MS_MIN <= lag_ms <= LAG_MS_MAX:
         raise BadRequest(f"--backup-lag {lag_ms}ms: use {LAG_MS_MIN}ms to 1h")
+
+
+def absolute_location(location: str | os.PathLike[str]) -> str:
+    """A URL, or the absolute form of a path that a user has given. A file in the working directory
+    may have any name."""
+    if "/" in (text := os.fspath(location)) or not os.path.isfile(text):
+        check_spelling(text)
+    return text if is_object_url(text) else os.path.abspath(text)
 
 
 def check_location(location: str, *, is_required: bool) -> None:
@@ -129,6 +137,7 @@ def check_outside(directory: str, data: Path) -> None:
 
 def check_writable(location: str, data: Path) -> None:
     """Check a new `--backup-to`, without a request."""
+    check_spelling(location)
     if is_object_url(location):
         check_s3_access(location)
         return

@@ -34,6 +34,7 @@ from conclave.cluster.supervisor.health_warnings import (
     Certificate,
     Database,
     Outlook,
+    of_destination,
     of_verification,
     warnings_of,
 )
@@ -191,6 +192,7 @@ class HealthMonitor:
         facts = self._remote.complete(facts) if self._remote else facts
         health = judge(facts, self.limits)
         backups = of_verification(facts.name, facts.backups["verified"] if facts.backups else None)
+        backups += of_destination(facts.name, facts.backups["directory"] if facts.backups else "")
         health["warnings"] = [*warnings_of(outlook), *backups, *concerns.warnings]
         return health, facts, outlook
 

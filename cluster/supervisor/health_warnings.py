@@ -5,6 +5,7 @@
     certificate-expiring   a certificate in use expires soon
     mixed-versions         the members run different versions of etcd
     backup-checksums-only  the last verification had no key for the encrypted backups
+    backup-local           the name of the backups' directory looks like a remote place
 
 `cluster.repair` has two more, about automatic repairs.
 A fact that was not seen causes no warning. A warning changes the state only in `strictly`.
@@ -28,6 +29,7 @@ from conclave.cluster.model.document import (
 )
 from conclave.cluster.model.expiry import Expiry
 from conclave.cluster.model.hints import Hint, command
+from conclave.cluster.model.location import STORES, is_object_url, remote_part
 from conclave.cluster.repair.plan.situation import Space
 from conclave.wording import counted, format_size, listed
 
@@ -113,6 +115,15 @@ def of_verification(cluster: str, result: Verification | None) -> list[HealthWar
     text = f"only the checksums of {files} of the backups were verified, because there was no key"
     hint = str(command("snapshot.verify", identity="FILE").on(cluster))
     return [_warning("backup-checksums-only", None, text, hint)]
+
+
+def of_destination(cluster: str, location: str) -> list[HealthWarning]:
+    """The warning about `--backup-to`. Releases up to 0.12 took `host:/srv` for a relative path."""
+    if is_object_url(location) or not (name := remote_part(location)):
+        return []
+    text = f"the backups are in the local directory {location}, although {name!r} looks remote"
+    move = command("up", rolling=True, backup_to=STORES["s3"].form).on(cluster)
+    return [_warning("backup-local", None, text, f"{move}  # or a path without such a name")]
 
 
 def strictly(health: HealthDocument) -> HealthDocument:

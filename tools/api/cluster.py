@@ -64,6 +64,7 @@ from conclave.cluster.model.reconfigured import Reconfigured
 from conclave.cluster.model.recovery import Recovery
 from conclave.cluster.model.repair import AutoRepairDocument, RepairDocument
 from conclave.cluster.model.restored_keys import RestoredKeys
+from conclave.cluster.settings.backups import absolute_location
 from conclave.cluster.settings.engine_defaults import default_config
 from conclave.cluster.settings.variables import program_variables
 from conclave.tools.api.boundary import hints_on, names_cluster
@@ -718,8 +719,9 @@ class Cluster(Nodes):
                 `backup_to` may be relative, and a path may be a `Path`.
         """
         for name, value in settings.items():
-            is_directory = name == "backup_to" and isinstance(value, str) and value
-            if (is_directory and not is_object_url(value)) or isinstance(value, os.PathLike):
+            if name == "backup_to" and isinstance(value, str | os.PathLike) and value:
+                settings[name] = _location(value)
+            elif isinstance(value, os.PathLike):
                 settings[name] = _absolute(value)
         return self.client.reconfigure(settings)
 
@@ -904,8 +906,7 @@ def _start(
         nodes = usual_size(name, settings.get("directory", ""), ephemeral=ephemeral)
     config = replace(usual, nodes=nodes, **settings)
     if source := config.seed_path:
-        location = source if is_object_url(source) else os.path.abspath(source)
-        flush_changes_into(location, times=config.seed_at is not None)
+        flush_changes_into(_location(source), times=config.seed_at is not None)
     owner = os.getpid() if config.ephemeral else None
     timeout_s = None if ready_timeout is None else seconds(ready_timeout)
     steps = launch(config, timeout_s=timeout_s, owner=owner, conclave=conclave_command())
@@ -915,11 +916,16 @@ def _start(
 
 def _backup(path: str | os.PathLike[str]) -> str:
     is_latest = path == LATEST and not os.path.lexists(path)
-    return str(path) if is_latest or is_object_url(path) else _absolute(path)
+    return str(path) if is_latest else _location(path)
+
+
+def _location(path: str | os.PathLike[str]) -> str:
+    location = absolute_location(path)
+    return location if is_object_url(location) else _absolute(path)
 
 
 def _directory(path: str | os.PathLike[str] | None) -> str | None:
-    return None if path is None else str(path) if is_object_url(path) else _absolute(path)
+    return None if path is None else _location(path)
 
 
 def _state(

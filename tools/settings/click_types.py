@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import re
 import sys
 from collections.abc import Callable
 from typing import TypeVar
@@ -12,7 +11,7 @@ import click
 
 from conclave.cluster.model.backup import LATEST
 from conclave.cluster.model.location import is_object_url
-from conclave.cluster.settings.backups import check_s3_url
+from conclave.cluster.settings.backups import absolute_location, check_s3_url
 from conclave.duration import parse_duration
 from conclave.tools.settings.quantity import parse_offset, parse_share, parse_size, parse_throughput
 
@@ -53,13 +52,9 @@ class Location(PathType):
         ctx: click.Context | None,
     ) -> str | bytes | os.PathLike[str]:
         """Check a path as click does. The message for a bad URL does not repeat it."""
-        if is_object_url(value):
-            check_s3_url(url := str(value))
+        if is_object_url(url := absolute_location(value)):
+            check_s3_url(url)
             return url.rstrip("/")
-        if not os.path.lexists(value) and (scheme := re.match(r"\w+:/+", os.fspath(value))):
-            self.fail(
-                f"{scheme[0]} is not supported; use a path, or s3://BUCKET/PREFIX", param, ctx
-            )
         return super().convert(value, param, ctx)
 
 

@@ -1,17 +1,24 @@
 """The options of scheduled backups, and how `cluster.json` stores them."""
 
 from dataclasses import replace
+from pathlib import Path
 
 import pytest
 
+from conclave import Cluster
+from conclave.cluster.client.launch import with_absolute_directory
+from conclave.cluster.methods.data import CheckSnapshot
+from conclave.cluster.methods.method import parse_params
 from conclave.cluster.model.errors import BadRequest
 from conclave.cluster.settings.config import (
     OF_BACKUPS,
     ClusterConfig,
     Identity,
+    check_new_backups,
     paths_of,
     save,
 )
+from conclave.cluster.supervisor.health_warnings import of_destination
 from conclave.tools.settings.cluster_options.config import config_from
 
 
@@ -37,7 +44,7 @@ def stored(config):
         ("--backup-every 5ms --backup-to b", "use 1s to"),
         ("--backup-every 1h --backup-to b --backup-keep 0", "use 1 to"),
         ("--backup-every 1h --backup-to b --backup-lag 1ms", "use 200ms to"),
-        ("--backup-every 1h --backup-to s3:/bucket/b", "s3:/ is not supported"),
+        ("--backup-every 1h --backup-to s3:/bucket/b", "looks remote"),
         ("--backup-every 1h --backup-to s3://id:secret@bucket", "^an S3 URL must not contain"),
         ("--backup-every 1h --backup-to b --backup-encrypt-to AGE-SECRET-KEY-1", "a public key"),
         ("--backup-every 1h --backup-to b --backup-encrypt-to=", "the key is empty"),
@@ -81,3 +88,35 @@ def test_tilde_is_the_home_directory_unless_the_path_exists(tmp_path, monkeypatc
 def test_unknown_setting_is_answered_with_the_near_name():
     with pytest.raises(BadRequest, match="backup_every; did you mean backup_every_ms"):
         ClusterConfig.from_document({"backup_every": "1h"})
+
+
+@pytest.mark.parametrize("location", ["ops@nas:/srv", "//nas/share", "s3://vault/eu "])
+def test_remote_destination_is_refused_on_each_way_to_the_settings(location):
+    wanted = ClusterConfig(name="backed", backup_every_ms=3_600_000, backup_to=location)
+
+    with pytest.raises(BadRequest, match="looks remote"):
+        config_from("backed", ["--backup-every", "1h", "--backup-to", location])
+    with pytest.raises(BadRequest, match="looks remote"):
+        check_new_backups(with_absolute_directory(wanted), None)
+    with pytest.raises(BadRequest, match="looks remote"):
+        check_new_backups(wanted, None)  # as the socket's `reconfigure` does
+
+
+def test_remote_source_is_refused_by_python_and_the_socket():
+    with pytest.raises(BadRequest, match="looks remote") as refused:
+        Cluster.up("backed", seed_path=str(Path("s3://vault/eu.db")))
+    with pytest.raises(BadRequest, match="looks remote"):
+        parse_params("snapshot.status", {"path": "nas:/eu.db"}, CheckSnapshot)
+
+    assert "use s3://vault/eu.db, and in Python a str" in refused.value.hint
+
+
+def test_accidental_directory_of_an_earlier_release_opens_with_a_warning(tmp_path):
+    accident = str(tmp_path / "s3:vault" / "eu")
+    stored(ClusterConfig(name="backed", backup_every_ms=3_600_000, backup_to=accident))
+
+    config = config_from("backed", [])
+
+    assert config.backup_to == accident
+    assert [each["code"] for each in of_destination("backed", accident)] == ["backup-local"]
+    assert of_destination("backed", str(tmp_path)) == of_destination("backed", "s3://a:b") == []

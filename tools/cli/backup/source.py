@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import sys
 from collections.abc import Callable, Mapping
 from pathlib import Path
@@ -11,8 +10,8 @@ from typing import IO, TYPE_CHECKING, Any, TypeVar
 import click
 
 from conclave.cluster.model.hints import Hint, command
-from conclave.cluster.model.location import is_object_url
 from conclave.cluster.model.moment import with_zone
+from conclave.cluster.settings.backups import absolute_location
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.settings.click_types import KEY_FILE, means_latest
 
@@ -81,7 +80,7 @@ def check_time(options: Mapping[str, Any]) -> None:
 
 def absolute(source: str) -> str:
     """A source as a job takes it."""
-    return source if means_latest(source) or is_object_url(source) else os.path.abspath(source)
+    return source if means_latest(source) else absolute_location(source)
 
 
 def stream_of(file: str, params: OnState) -> IO[bytes] | None:

@@ -97,7 +97,7 @@ def up_command(ctx: click.Context, /, **options: Any) -> None:
     def announce() -> None:
         backup, warnings = (None, []) if launched.already_up else loaded_backup(config, status)
         warnings += ignored_snapshot(config) if options["seed_path"] else []
-        warnings += ignored_state(config, status)
+        warnings += [*ignored_state(config, status), *local_backups(status)]
         warnings += [*displaced, *(changed["warnings"] if changed else ())]
         if not any(NOSPACE in text for text in warnings):  # after a new quota, the hint differs
             warnings += alarm_warnings(status)
@@ -192,6 +192,12 @@ def alarm_warnings(status: StatusDocument) -> list[str]:
         for reason in status["health"]["reasons"]
         if reason["code"] == "alarm"
     ]
+
+
+def local_backups(status: StatusDocument) -> list[str]:
+    """A warning if the backups only seem to leave the machine."""
+    found = (each for each in status["health"]["warnings"] if each["code"] == "backup-local")
+    return [f"{each['text']}; try: {each['hint']}" for each in found]
 
 
 def loaded_backup(
