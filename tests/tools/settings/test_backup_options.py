@@ -104,7 +104,7 @@ def test_remote_destination_is_refused_on_each_way_to_the_settings(location):
 
 def test_remote_source_is_refused_by_python_and_the_socket():
     with pytest.raises(BadRequest, match="looks remote") as refused:
-        Cluster.up("backed", seed_path=str(Path("s3://vault/eu.db")))
+        Cluster.up(name="backed", seed_path=str(Path("s3://vault/eu.db")))
     with pytest.raises(BadRequest, match="looks remote"):
         parse_params("snapshot.status", {"path": "nas:/eu.db"}, CheckSnapshot)
 
