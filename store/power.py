@@ -131,14 +131,15 @@ def expect_power_cuts(engine: LevelDBEngine, directory: DataDirectory) -> None:
     engine._db = _RecordedDatabase(engine._db, SyncRecord(directory))
 
 
-def cut_power(path: Path, rng: Random) -> int:
+def cut_power(path: Path, rng: Random) -> int | None:
     """Remove the data that was not synced when the owner of a database was killed.
 
     Args:
         path: the LevelDB directory. Its owner was killed by SIGKILL and has not been restarted.
         rng: decides whether a part of the unsynced data survives, and how much.
 
-    Returns the number of bytes removed. 0 if the last owner recorded nothing.
+    Returns the number of bytes removed. None if the last owner has not recorded what it synced, as
+    during its start. Its files then stay as they are.
 
     Raises:
         DirectoryHeld: the owner is still alive.
@@ -148,7 +149,7 @@ def cut_power(path: Path, rng: Random) -> int:
     found = _read(directory)
     with directory:
         if found is None:
-            return 0
+            return None
         mark, synced = found
         with open(directory.mark_path, "r+b") as file:
             file.write(mark)

@@ -218,8 +218,9 @@ class Core:
         """
         self.engine.check_power_loss()
 
-    def lose_power(self, node: str) -> int:
-        """Remove unsynced writes from the disk of a killed node; returns their size in bytes.
+    def lose_power(self, node: str) -> int | None:
+        """Remove unsynced writes from the disk of a killed node; returns their size in bytes, or
+        None if the node has not recorded what it synced.
 
         Raises:
             ClusterError: failed; the disk is unchanged.

@@ -34,6 +34,7 @@ from conclave.cluster.methods.nodes import (
 from conclave.cluster.model.document import Affected
 from conclave.cluster.model.errors import BadRequest, ClusterError, Conflict
 from conclave.cluster.model.hints import Hint, again, command
+from conclave.cluster.model.request_id import current_request_id
 from conclave.cluster.model.state import State
 from conclave.cluster.operations.caller import caller_has_left
 from conclave.cluster.process.process import (
@@ -64,8 +65,9 @@ class NodeDisks(Protocol):
             BadRequest: it is not.
         """
 
-    def lose_power(self, node: str) -> int:
-        """Remove unsynced writes from the disk of a killed node; returns their size in bytes.
+    def lose_power(self, node: str) -> int | None:
+        """Remove unsynced writes from the disk of a killed node; returns their size in bytes, or
+        None if the node has not recorded what it synced.
 
         Raises:
             ClusterError: failed; the disk is unchanged.
@@ -276,12 +278,15 @@ class ProcessCommands:
         """Kill a process, with its loss of data and its restart; False = there is none."""
         keeper = self._commands.keeper_of(process)
         child, life, failures = process.child, process.starts, list[ClusterError]()
+        request = current_request_id()  # the exit is handled outside of this call
 
         def lose_data() -> None:
             try:
                 if params.power_loss:
-                    size = self._disks.lose_power(process.name)
-                    self._supervisor.events.append("node.power_lost", process.name, bytes=size)
+                    name = process.name  # a service does not record what it has synced
+                    size = self._disks.lose_power(name) if isinstance(process, Node) else None
+                    events = self._supervisor.events
+                    events.append("node.power_lost", name, bytes=size, request=request)
                 if disks is not None:
                     disks.lose(process.name)
             except ClusterError as error:

@@ -82,7 +82,7 @@ def test_power_cut_without_a_sync_record_changes_nothing(tmp_path: Path) -> None
     killed(tmp_path / "n1", "noting", "careful")
     acknowledged = killed(tmp_path / "n1", "silent", "careless")
 
-    assert cut_power(tmp_path / "n1", Random(1)) == 0
+    assert cut_power(tmp_path / "n1", Random(1)) is None
     assert last_index(tmp_path / "n1") >= acknowledged
 
 
@@ -105,7 +105,7 @@ def test_second_power_cut_changes_nothing(tmp_path: Path) -> None:
     killed(tmp_path / "n1", "noting", "careless")
     cut_power(tmp_path / "n1", Random(1))
 
-    assert cut_power(tmp_path / "n1", Random(2)) == 0
+    assert not cut_power(tmp_path / "n1", Random(2))
 
 
 def test_power_cut_of_a_living_owner_is_refused(tmp_path: Path) -> None:

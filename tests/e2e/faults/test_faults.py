@@ -115,5 +115,5 @@ def test_power_loss_of_all_keeps_what_was_acknowledged(cluster: LiveCluster) -> 
         cluster.client.wait("ready")
         writers.more()
 
-    assert len(cluster.events(since, "node.power_lost")) == 3
+    assert [event["bytes"] >= 0 for event in cluster.events(since, "node.power_lost")] == [True] * 3
     writers.assert_nothing_lost(cluster.assert_equal_contents())

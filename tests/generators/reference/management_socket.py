@@ -133,7 +133,10 @@ EVENTS: Mapping[str, str] = {
     "consistent again",
     "node.late": "the node's process stalled for `seconds`",
     "node.disk_lost": "its data was moved to the directory `set_aside`",
-    "node.power_lost": "`bytes` of unsynced data were discarded",
+    "node.power_lost": (
+        "`bytes` of unsynced data were discarded; `null` = the process had not recorded what it"
+        " synced, so its files are unchanged"
+    ),
     "member.added, member.promoted, member.removed": "membership changes",
     "member.differs, member.agrees": "a real etcd's member begins or ceases to differ",
     "change.finished, change.cancelled": "the `command` add, remove, replace or reconfigure is "
