@@ -6,6 +6,7 @@ Every folder may import this module.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from math import isclose
 
 DECIMALS_MORE = 4
 
@@ -47,16 +48,19 @@ def format_measured(milliseconds: float | None) -> str:
     if it is not known."""
     if milliseconds is None:
         return "-"
-    if milliseconds == 0:
-        return "0 ms"
     if milliseconds < 0:
         return f"-{format_measured(-milliseconds)}"
+    unit, scale, decimals = _measured_unit(milliseconds)
+    if unit == "s" and not decimals:
+        return format_duration(scale * round(milliseconds / scale))
+    return f"{milliseconds / scale:.{decimals}f} {unit}"
+
+
+def _measured_unit(milliseconds: float) -> tuple[str, float, int]:
     if milliseconds < 999.5:
-        return f"{milliseconds:.{1 if milliseconds < 9.95 else 0}f} ms"
+        return "ms", 1.0, 1 if 0 < milliseconds < 9.95 else 0
     seconds = milliseconds / 1e3
-    if seconds < 99.95:
-        return f"{seconds:.{2 if seconds < 9.995 else 1}f} s"
-    return format_duration(1e3 * round(seconds))
+    return "s", 1e3, 2 if seconds < 9.995 else 1 if seconds < 99.95 else 0
 
 
 def format_together(*milliseconds: float) -> str:
@@ -83,11 +87,25 @@ def duration_unit(*milliseconds: float) -> tuple[str, float, int]:
     return "ms", 1.0, 1 if 0 < min(sizes) < 9.95 else 0
 
 
-def format_compared(a_ms: float, b_ms: float) -> tuple[str, str]:
-    """Two durations with the same unit and decimals: `1.41 s` and `0.80 s`."""
-    unit, scale, decimals = duration_unit(a_ms, b_ms)
-    a, b = same_decimals(a_ms / scale, b_ms / scale, decimals)
-    return f"{a} {unit}", f"{b} {unit}"
+def beside_limit(value: float, shown: float, limit: float, decimals: int) -> tuple[str, str]:
+    """A value that is rounded to `shown`, and its limit without rounding. The value gets more
+    decimals only if it would seem to be at the limit, or on its other side."""
+    most = decimals + DECIMALS_MORE
+    exact = next((n for n in range(decimals, most) if isclose(round(limit, n), limit)), most)
+    if isclose(shown, limit) or (shown > limit) != (value > limit):
+        return same_decimals(value, limit, exact)
+    return f"{shown:.{decimals}f}", f"{limit:.{exact}f}"
+
+
+def format_compared(measured_ms: float, limit_ms: float) -> tuple[str, str]:
+    """A duration with the digits of `format_measured`, and a limit in the same unit: `1.41 s` and
+    `0.80 s`."""
+    unit, scale, usual = duration_unit(measured_ms, limit_ms)
+    own_unit, own_scale, decimals = _measured_unit(measured_ms)
+    shown = round(measured_ms / own_scale, decimals) * own_scale / scale
+    decimals = decimals + 3 * (unit != own_unit) if measured_ms else usual
+    measured, limit = beside_limit(measured_ms / scale, shown, limit_ms / scale, decimals)
+    return f"{measured} {unit}", f"{limit} {unit}"
 
 
 def format_offset(milliseconds: float) -> str:

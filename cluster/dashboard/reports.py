@@ -67,9 +67,9 @@ class Reports:
 
 
 def summarise(report: dict[str, Any]) -> dict[str, Any]:
-    """The row of a report. `unavailable_max_ms` is the longest outage that a fault caused for
-    clients (None = there was no fault, or no write). `services` has the longest outage of each
-    service with a probe. `reason` is the main reason why the drill did not pass."""
+    """The row of a report. `unavailable_max_ms` is the longest outage of clients, as the budget
+    has judged it (None = there was no write). Older reports have only that of each fault.
+    `services` has the longest outage of each service with a probe. `reason` is the headline."""
     writes = any(
         each["kind"] == "write" for key in ("load", "windows") for each in report.get(key, ())
     )
@@ -81,7 +81,7 @@ def summarise(report: dict[str, Any]) -> dict[str, Any]:
         "reason": _shortened(next(iter(report.get("reasons", ())), "")),
         "warnings": [_shortened(text) for text in warnings[:WARNINGS_MAX]],
         "more_warnings": len(warnings[WARNINGS_MAX:]),
-        "unavailable_max_ms": max(outages, default=None),
+        "unavailable_max_ms": report.get("longest_outage_ms", max(outages, default=None)),
         "services": {each["name"]: each["unavailable_max_ms"] for each in probed},
     }
 

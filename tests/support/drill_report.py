@@ -237,7 +237,7 @@ def _round(index: int) -> tuple[Injection, Injection]:
 def _windows(index: int, gap_ms: float) -> Sequence[Window]:
     """The outages of the client that fails over and of the client with only the killed endpoint."""
     at, number = _at(index), 2 * index + 1
-    spans = ((FAILOVER, gap_ms - 4), (ENDPOINTS[index % 3], 2_450.0))
+    spans = ((FAILOVER, gap_ms), (ENDPOINTS[index % 3], 2_450.0))
     return [
         Window(client=client, kind="write", began_ms=at, ended_ms=at + length, injection=number)
         for client, length in spans

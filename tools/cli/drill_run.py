@@ -302,20 +302,20 @@ def check_passed(ended: Sequence[tuple[Path, Report]]) -> None:
         ended: each report with its folder.
 
     Raises:
-        Failure: with the exit code of the worst one.
+        Failure: with the worst headline, and the exit code of the worst outcome.
     """
     from conclave.tools.drill.report.archive import handle
     from conclave.tools.drill.report.document import SEVERITY
+    from conclave.tools.drill.report.gravity import run_order
 
-    folder, worst = max(ended, key=lambda run: SEVERITY.index(run[1].exit_code))
-    if worst.exit_code:
-        failed = sum(report.exit_code != Exit.DONE for _, report in ended)
-        many = f"{failed} of {len(ended)} runs did not pass: " if len(ended) > 1 else ""
-        raise Failure(
-            f"{many}{worst.reasons[0] if worst.reasons else worst.outcome}",
-            code=Exit(worst.exit_code),
-            hint=command("drill.report", handle(folder)),
-        )
+    failed = [run for run in ended if run[1].exit_code]
+    if failed:
+        folder, worst = min(failed, key=lambda run: run_order(run[1]))
+        text = worst.reasons[0] if worst.reasons else worst.outcome
+        if len(ended) > 1:
+            text = f"{len(failed)} of {len(ended)} runs did not pass: {worst.name}: {text}"
+        code = max((report.exit_code for _, report in failed), key=SEVERITY.index)
+        raise Failure(text, code=Exit(code), hint=command("drill.report", handle(folder)))
 
 
 def export(reports: Sequence[Report], junit: Path | None, github: bool) -> None:

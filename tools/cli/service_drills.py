@@ -21,6 +21,7 @@ from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session
 from conclave.tools.drill.judge.weakness import Finding, not_testable
 from conclave.tools.drill.library.weakness import ROLLS_BACK, USUAL, WEAKNESSES, service_drill
+from conclave.tools.drill.report.gravity import worst_first
 from conclave.tools.drill.run.batch import with_seed
 from conclave.tools.drill.run.cluster import lock_cluster
 from conclave.tools.drill.run.service_trace import how_to_trace
@@ -120,10 +121,13 @@ def print_findings(session: Session, service: str, found: Mapping[str, Finding])
     untested = sum(each.found is None for each in found.values())
     if weak:
         text = f"{service} has {len(weak)} of {len(found)} weaknesses: {', '.join(weak)}"
+        text += f"; {untested} not tested" if untested else ""
+        reports = {each.finding: each.report for each in found.values() if each.finding}
+        worst = worst_first(reports)[0]
         raise Failure(
-            text + (f"; {untested} not tested" if untested else ""),
+            f"{text}; the worst: {worst.text}",
             code=Exit.BUDGET,
-            hint=command("drill.report", found[weak[0]].report),
+            hint=command("drill.report", reports[worst]),
         )
     if undecided := [fault for fault, each in found.items() if each.undecided]:
         raise Failure(

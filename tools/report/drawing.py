@@ -10,6 +10,7 @@ from typing import Final, NamedTuple
 from markupsafe import Markup
 
 from conclave.tools.report.markup import element, join
+from conclave.tools.report.word import abridged
 from conclave.tools.terminal.view.table import printable
 
 Colours = Mapping[str, str]
@@ -47,6 +48,11 @@ BARS_MAX: Final = 400
 """In one lane. If there are more, the longest are drawn."""
 NAME_MAX: Final = 16
 LABELS_MAX: Final = 40
+STACK_MAX: Final = 10
+"""Rows with texts in a stacked lane."""
+SPACE: Final = 4
+"""Between a bar and its text."""
+TOOLTIP_MAX: Final = 200
 TICK: Final = 82
 """The smallest distance of ticks on the time axis."""
 LATENCY_MIN_MS: Final = 0.01
@@ -80,6 +86,11 @@ class Pen:
     def x(self, at_ms: float) -> float:
         """Return the place of a moment."""
         return round(LEFT + min(max(at_ms, 0.0), self._duration_ms) * self._scale, 1)
+
+    def ends(self, bar: Bar) -> tuple[float, float]:
+        """Return the places at which a bar begins and ends."""
+        left = self.x(bar.began_ms)
+        return left, max(self.x(bar.began_ms + bar.length_ms), left + BAR_MIN)
 
     def style(self, **colours: str) -> str:
         """Return a style such as `fill:#c9443e` from names of colours."""
@@ -171,14 +182,61 @@ def lane(pen: Pen, y: float, row: Lane) -> list[Markup]:
     """Return the name of a lane, its longest bars, and the texts that fit into them."""
     parts = [pen.text(LEFT - 8, y + LANE / 2 + 4, row.name[:NAME_MAX], "end")]
     labels = LABELS_MAX
-    for bar in sorted(sorted(row.bars, key=lambda bar: -bar.length_ms)[:BARS_MAX]):
-        left, right = pen.x(bar.began_ms), pen.x(bar.began_ms + bar.length_ms)
-        parts.append(pen.area(left, y + 4, max(right - left, BAR_MIN), LANE - 8, row.colour))
+    for bar in _longest(row.bars):
+        left, right = pen.ends(bar)
+        parts.append(_bar(pen, y, bar, row.colour))
         if bar.text and labels and right - left > LETTER * len(bar.text):
             labels -= 1
             middle = round((left + right) / 2, 1)
             parts.append(pen.text(middle, y + LANE / 2 + 4, bar.text, "middle", "ink"))
     return parts
+
+
+def stacked_lane(pen: Pen, row: Lane) -> tuple[list[Markup], int]:
+    """Return a lane at the top of a drawing in which the bars have their texts, and its height.
+
+    A text that does not fit into its bar stands beside it. Bars take the first row that has room
+    for both. If no row has, the bar is drawn in a last row, and its text is only a tooltip.
+    """
+    parts = [pen.text(LEFT - 8, LANE / 2 + 4, row.name[:NAME_MAX], "end")]
+    taken: list[float] = []
+    """For each row, the place up to which it is filled."""
+    rows = 1
+    for bar in _longest(row.bars):
+        left, right = pen.ends(bar)
+        x, text = _label(pen, left, right, bar.text)
+        free = (place for place, until in enumerate(taken) if until <= min(left, x))
+        place = next(free, len(taken))
+        parts.append(_bar(pen, place * LANE, bar, row.colour))
+        if place < STACK_MAX:
+            taken[place : place + 1] = [max(right, x + LETTER * len(text)) + SPACE]
+            parts.append(pen.text(x, place * LANE + LANE / 2 + 4, text, ink="ink"))
+        rows = max(rows, place + 1)
+    return parts, rows * LANE
+
+
+def _label(pen: Pen, left: float, right: float, text: str) -> tuple[float, str]:
+    """Return where the text of a bar begins, and as much of it as fits."""
+    inside, after = right - left - 2 * SPACE, pen.right - right - SPACE
+    before = left - LEFT - SPACE
+    widest = max(inside, after, before)
+    text = abridged(text, int(widest // LETTER))
+    wide = LETTER * len(text)
+    if wide <= inside:
+        return round(left + SPACE, 1), text
+    return round(right + SPACE if wide <= after else left - SPACE - wide, 1), text
+
+
+def _longest(bars: Sequence[Bar]) -> list[Bar]:
+    return sorted(sorted(bars, key=lambda bar: -bar.length_ms)[:BARS_MAX])
+
+
+def _bar(pen: Pen, y: float, bar: Bar, colour: str) -> Markup:
+    left, right = pen.ends(bar)
+    area = pen.area(left, y + 4, right - left, LANE - 8, colour)
+    if not bar.text:
+        return area
+    return element("g", element("title", abridged(bar.text, TOOLTIP_MAX)), area)
 
 
 def path_through(points: Sequence[tuple[float, float] | None]) -> str:

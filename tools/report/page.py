@@ -73,7 +73,8 @@ def header(found: Verdict, began: str, exit_code: int) -> Markup:
     began = began.replace("T", " ").partition(".")[0].removesuffix("Z") + " UTC"
     facts = (*found.facts, began, f"exit code {exit_code}")
     chosen, more = first(found.reasons, FINDINGS_MAX, "report.json")
-    reasons = [element("li", clipped(reason)) for reason in chosen]
+    reasons = [element("li", clipped(reason), class_="headline") for reason in chosen[:1]]
+    reasons += [element("li", clipped(reason)) for reason in chosen[1:]]
     warned, more_warnings = first(found.warnings, FINDINGS_MAX, "report.json")
     warnings = [element("li", f"Warning: {clipped(text)}") for text in warned]
     return element(

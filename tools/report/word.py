@@ -37,6 +37,14 @@ def short(text: str, length_max: int) -> str:
     return shown if len(shown) <= length_max else shown[: length_max - 1] + "…"
 
 
+def abridged(text: str, length_max: int) -> str:
+    """Return a text as one line, like `short`, but keep its end too."""
+    whole = short(text, 2 * len(text))
+    if len(whole) <= length_max:
+        return whole
+    return f"{whole[: length_max // 2]}…{whole[-((length_max - 1) // 2) :]}"
+
+
 def clipped(text: str, length_max: int = TEXT_MAX) -> str:
     """Return the beginning of a text, and how many characters are missing."""
     if len(text) <= length_max:
@@ -50,6 +58,11 @@ def first(items: Sequence[T], count_max: int, where: str) -> tuple[Sequence[T], 
     if hidden <= 0:
         return items, ""
     return items[:count_max], f"{number(hidden)} more are in {where}."
+
+
+def percent(fraction: float) -> str:
+    """Return a fraction from 0 to 1 with three digits: `33.3%`."""
+    return f"{100 * fraction:.3g}%"
 
 
 def plural(count: int, noun: str) -> str:

@@ -101,3 +101,10 @@ def test_planted_bug_is_detected(tmp_path, bug, nodes, drill, count):
 
     assert process.returncode == Exit.VIOLATED, out + err
     assert getattr(report.operations, count) > 0
+    fault = report.faults[-1]
+    assert report.reasons[0].endswith(f"fault {len(report.faults)}: {fault.label})")
+    assert report.reasons[0] in err
+    dropped = [
+        (each.injection, each.node, bool(each.dropped_bytes)) for each in report.power_losses
+    ]
+    assert dropped == ([(fault.number, "n1", True)] if drill == POWER_LOSS else [])

@@ -22,7 +22,8 @@ only that one check found no violation.
 
 ## Verdict
 
-The first line shows the [verdict](drills.md#verdicts) and its cause. **Read the warnings too**,
+The first line shows the [verdict](drills.md#verdicts) and the
+[worst finding](../reference/verdicts.md#the-headline), with its fault. **Read the warnings too**,
 because a drill can pass with them. They list faults without an effect, connections that a partition
 did not block, and elections that no fault explains.
 
@@ -44,12 +45,12 @@ the [checks](promises.md) that it lacks. Each outage has a row:
 | first error | the first error that the service's clients saw |
 
 If `served` is much later than `cluster`, look at the service's etcd client.
-[Disasters](disasters.md) have a table of their own.
+[Disasters](disasters.md) and [power losses](../reference/verdicts.md#power-loss) have their own
+tables.
 
 ## Requests around a finding
 
-A *finding* is a reason why a service did not pass. For a [traced](trace.md#in-a-drill) service, the
-report shows the requests that led to it:
+For a [traced](trace.md#in-a-drill) service, the report shows the requests that led to each finding:
 
 ```text
 shop: write 1831635289 at 5.156 s was duplicated
@@ -87,9 +88,8 @@ a service's writes. **etcd's longest outage** is in the row `unavailable`, colum
 | elections | the number of elections that the fault caused |
 
 `unavailable` starts at the first failed or slow write, so it can differ from the sum of the phases.
-The line `not counted` shows how long the clients waited for a CPU on a busy machine. That time is
-left out of the metrics and their budgets. It still counts if there was no leader, or if the cluster
-did not serve within a second after it.
+The lines `not counted` and `not judged` show
+[time that is left out](../reference/verdicts.md#outages) of the metrics and their budgets.
 
 ## Guarantees
 

@@ -8,12 +8,12 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Sequence
-from typing import Final, NamedTuple, get_args
+from typing import Final, NamedTuple
 
 from conclave.cluster.model.trace import Record
-from conclave.tools.drill.judge.service import ServiceRun, death_of
+from conclave.tools.drill.judge.finding.limit import KINDS
+from conclave.tools.drill.judge.service import ServiceRun, death_of, write_period
 from conclave.tools.drill.judge.symptom import Observation, Trial, symptoms
-from conclave.tools.drill.judge.users import ProbeResult
 from conclave.tools.drill.judge.weakness import verdict
 from conclave.tools.drill.report.document import (
     FindingKind,
@@ -22,19 +22,12 @@ from conclave.tools.drill.report.document import (
     ServiceOutage,
     ServiceResult,
 )
+from conclave.tools.drill.report.gravity import rank
 from conclave.tools.scenario.measure.leaders import TWO_LEADERS_MS
 from conclave.tools.scenario.measure.span import ServiceSpan
 
 EACH_MAX: Final = 3
 """Findings of one kind."""
-LIMITS: Final[dict[str, FindingKind]] = {
-    "two_leaders_max": "two-leaders",
-    "no_leader_max": "no-leader",
-    "stale_max": "stale",
-}
-"""All other limits are those of outages."""
-ORDER: Final = get_args(FindingKind)
-"""The most important kind first."""
 
 
 class Recorded(NamedTuple):
@@ -51,15 +44,17 @@ def findings_of(service: Recorded, trial: Trial | None) -> list[ServiceFinding]:
     """Return the findings without their rows, the most important one first."""
     report, result = service.report, service.result
     kinds = {
-        LIMITS.get(line.name.partition(".")[2], "outage")
+        KINDS[line.name.rpartition(".")[2]]
         for line in report.budget
         if line.exceeded and line.name.startswith(f"{result.name}.")
     }
+    # Outages explain failed and slow requests too.
+    kinds = {"outage" if kind in ("degraded", "latency") else kind for kind in kinds}
     if result.outcome == "down":
         kinds.add("stale" if "stale" in result.lasting and not result.outages else "outage")
     found = [*_writes(service), *_exit(service)]
     found += [each for kind in kinds for each in _effects(service, kind)]
-    found.sort(key=lambda each: ORDER.index(each.kind))
+    found.sort(key=lambda each: rank(each.kind))
     weakness = list(_weakness(service, trial)) if trial else []
     return list(dict.fromkeys([*weakness, *found]))
 
@@ -78,11 +73,8 @@ def _weakness(service: Recorded, trial: Trial) -> Iterator[ServiceFinding]:
     elif symptom.kind in ("lost", "duplicated", "exit"):
         certain = (*_writes(service), *_exit(service))
         yield from [each for each in certain if each.kind == symptom.kind][:1]
-    elif symptom.kind != "two-leaders" and (effects := _of_kind(service.result, symptom.kind)):
-        # Only the time after the faults may count.
-        yield _finding(
-            max(effects, key=lambda each: seen.longest_with_leader_ms([each])), symptom.kind
-        )
+    elif symptom.kind != "two-leaders" and (effect := seen.worst_effect(symptom.kind)):
+        yield _finding(effect, symptom.kind)
     else:
         yield from _effects(service, symptom.kind)
 
@@ -96,17 +88,13 @@ def _effects(service: Recorded, kind: FindingKind) -> list[ServiceFinding]:
         "stale": budget.stale_max_ms,
         "outage": budget.unavailable_max_ms,
     }.get(kind)
-    effects = sorted(_of_kind(service.result, kind), key=lambda each: -each.length_ms(end_ms))
+    effects = sorted(service.result.effects(kind), key=lambda each: -each.length_ms(end_ms))
     chosen = [
         _finding(each, kind)
         for place, each in enumerate(effects)
         if not place or each.ended_ms is None or each.length_ms(end_ms) > (limit_ms or end_ms)
     ]
     return chosen[:EACH_MAX] or [_worst_fault(service, kind)]
-
-
-def _of_kind(result: ServiceResult, kind: FindingKind) -> Sequence[ServiceOutage | ServiceSpan]:
-    return result.outages if kind == "outage" else [e for e in result.spans if e.kind == kind]
 
 
 def _finding(effect: ServiceOutage | ServiceSpan, kind: FindingKind) -> ServiceFinding:
@@ -151,17 +139,9 @@ def _writes(service: Recorded) -> Iterator[ServiceFinding]:
         for number in numbers[:EACH_MAX]:
             own = [each for each in service.records if names_write(each, number)]
             times = [at for e in own for at in (e.time_ms, e.time_ms + (e.took_ms or 0.0))]
-            if command := _command_of(service.run, number):
-                times += [command.sent_ms, command.sent_ms + (command.took_ms or 0.0)]
+            times += write_period(service.run, number) or ()
             last_ms = max(times, default=service.report.duration_ms)
             yield _at(service, kind, min(times, default=0.0), last_ms, write=number)
-
-
-def _command_of(run: ServiceRun, number: int) -> ProbeResult | None:
-    """Return the command that has written an id. Ids and commands have the same order."""
-    commands = sorted((e for e in run.answers if e.probe == "writes"), key=lambda e: e.sent_ms)
-    numbers = sorted(each[0] for each in run.promises.writes or ())
-    return commands[numbers.index(number)] if len(commands) == len(numbers) else None
 
 
 def names_write(record: Record, number: int) -> bool:

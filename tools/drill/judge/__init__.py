@@ -2,6 +2,7 @@
 
 judge                          gives the verdict; read it first
 run, untested                  the input of a verdict, and whether the run has tested anything
+finding                        failed checks and exceeded limits, each with its fault
 measure, budget                outages, rates and latencies, and their limits
 leader_loss, failover          the times without a leader, and their parts
 final_state, resolve_unknown   the result of each write

@@ -12,10 +12,12 @@ from msgspec.structs import replace
 from conclave.tools.drill.judge.service import ServiceRun
 from conclave.tools.drill.report.coverage import OF_FAULTS, why_unchecked
 from conclave.tools.drill.report.document import UNKNOWN, BudgetLine, Report, write_gaps
+from conclave.tools.drill.report.figures import elections, outages_ms, recoveries_ms
+from conclave.tools.report.word import percent
 from conclave.tools.scenario.measure.leaders import TWO_LEADERS_MS
 from conclave.tools.scenario.plan.drill import Budget
 from conclave.tools.scenario.plan.service import ServiceBudget
-from conclave.wording import format_compared, format_measured, same_decimals
+from conclave.wording import beside_limit, format_compared, format_measured, same_decimals
 
 INFINITE: Final = inf
 
@@ -25,27 +27,18 @@ def budget_lines(budget: Budget, report: Report) -> Iterator[BudgetLine]:
     the whole run counts as one fault.
     """
     failovers, operations = report.failovers, report.operations
-    ended = {each.number for each in report.injections if each.ended_ms is not None}
-    recoveries = [
-        INFINITE if each.recover_ms is None else each.recover_ms
-        for each in failovers
-        if each.injection in ended
-    ]
     late = [
         each.p99_ms
         for each in report.load
         if each.kind == "write" and (each.phase == "during" or not failovers)
     ]
-    elections = [each.elections for each in failovers] or [len(report.unexplained_elections)]
-    outages = [each.unavailable_ms for each in failovers] or [report.unavailable_max_ms]
     tried = operations.acked + operations.failed + operations.unknown
     figures: Mapping[str, float | None] = {
         "unavailable_max_ms": report.unavailable_max_ms,
-        "unavailable_p50_ms": median(outages),
+        "unavailable_p50_ms": median(outages_ms(report)),
         "unavailable_total_ms": sum(report.write_gaps_ms),
-        "recover_max_ms": max(recoveries, default=0.0),
-        # Elections are counted in the supervisor's events. A foreign etcd has no supervisor.
-        "elections_max": max(elections) if report.events or report.before else None,
+        "recover_max_ms": max(recoveries_ms(report).values(), default=0.0),
+        "elections_max": max(elections(report), default=None),
         "write_p99_max_ms": max(late, default=INFINITE if failovers else 0.0),
         "failed_max": (operations.failed + operations.unknown) / tried if tried else None,
     }
@@ -57,7 +50,7 @@ def budget_lines(budget: Budget, report: Report) -> Iterator[BudgetLine]:
 def _unless_unchecked(line: BudgetLine, budget: Budget, report: Report) -> BudgetLine:
     """A limit is kept only if the run could have exceeded it."""
     why = line.kept and (why_unchecked(report, line) or _below_threshold(line, budget, report))
-    return replace(line, found=UNKNOWN, kept=False, note=why) if why else line
+    return replace(line, found=UNKNOWN, value=None, kept=False, note=why) if why else line
 
 
 def _below_threshold(line: BudgetLine, budget: Budget, report: Report) -> str:
@@ -125,16 +118,20 @@ def _lines(
                 name=prefix + name.removesuffix("_ms"),
                 limit=bound,
                 found={None: UNKNOWN, INFINITE: "never"}.get(value, found),
+                value=None if value == INFINITE else value,
                 kept=value is not None and value <= limit,
             )
 
 
 def _write(name: str, value: float, limit: float) -> tuple[str, str]:
-    """Write a value and its limit with the same unit and decimals: `1.41s` and `0.80s`."""
+    """Write a value and its limit with the same unit: `1.41s` and `0.80s`. The value has the digits
+    that it has in the rest of the report."""
     if name.endswith("_ms"):
         found, bound = format_compared(value, limit)
         return found.replace(" ", ""), bound.replace(" ", "")
     if name == "failed_max":
-        found, bound = same_decimals(100 * value, 100 * limit, 2)
+        shown = percent(value).removesuffix("%")
+        decimals = len(shown.partition(".")[2])
+        found, bound = beside_limit(100 * value, float(shown), 100 * limit, decimals)
         return f"{found}%", f"{bound}%"
     return same_decimals(value, limit, 0)

@@ -194,16 +194,15 @@ def count_operations(history: History) -> Operations:
         lost=write_outcomes[True, WriteOutcome.LOST],
         duplicated=write_outcomes[True, WriteOutcome.DUPLICATED]
         + write_outcomes[False, WriteOutcome.DUPLICATED],
-        stale=_stale(history),
+        stale=len(list(stale_reads(history))),
     )
 
 
-def _stale(history: History) -> int:
-    """Count linearizable reads that are older than what a client was shown before they began."""
+def stale_reads(history: History) -> Iterator[Operation]:
+    """Yield linearizable reads that are older than what a client was shown before they began."""
     sightings = Sightings(history)
-    stale = 0
     for read in history.operations:
         if isinstance(read.request, Range) and not read.request.serializable and read.response:
             before = sightings.highest_before(read.start_ns)
-            stale += before is not None and read.response.revision < before.revision
-    return stale
+            if before is not None and read.response.revision < before.revision:
+                yield read

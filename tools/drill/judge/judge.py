@@ -9,8 +9,11 @@
 
 A *target* is an etcd that others run. With a target, or after a refused step, aborted wins over
 void. An exceeded budget becomes void if the cluster might have kept it on a machine that is less
-busy. A known cause comes first among the reasons. A run that would pass is void if it has tested
-nothing, or could not check one of its limits.
+busy. Two leaders never do. A run that would pass is void if it has tested nothing, or could not
+check one of its limits.
+
+The first reason is the headline: the worst finding (`report.gravity`), or why the run is void or
+aborted. A violation and two leaders come before that too.
 """
 
 from __future__ import annotations
@@ -40,6 +43,8 @@ from conclave.tools.drill.judge.disaster.epoch import check_epochs
 from conclave.tools.drill.judge.disaster.kept import check_kept
 from conclave.tools.drill.judge.failover import failovers_of
 from conclave.tools.drill.judge.final_state import count_operations
+from conclave.tools.drill.judge.finding.limit import exceeded_limits
+from conclave.tools.drill.judge.finding.violation import violations
 from conclave.tools.drill.judge.lateness import Lateness, lateness_of
 from conclave.tools.drill.judge.leader_loss import (
     REMOVING,
@@ -64,6 +69,7 @@ from conclave.tools.drill.judge.run import Run
 from conclave.tools.drill.judge.service import service_results, writes_check
 from conclave.tools.drill.judge.untested import untested_reasons, untested_warnings
 from conclave.tools.drill.judge.weakness import with_finding
+from conclave.tools.drill.report.coverage import measures_outages
 from conclave.tools.drill.report.document import (
     UNKNOWN,
     BudgetLine,
@@ -71,10 +77,14 @@ from conclave.tools.drill.report.document import (
     Election,
     Injection,
     Outcome,
+    PowerLoss,
     Report,
 )
+from conclave.tools.drill.report.figures import longest_gap
+from conclave.tools.drill.report.gravity import is_grave, worst_first
 from conclave.tools.scenario.plan.drill import Budget
 from conclave.tools.scenario.plan.service import ServiceBudget
+from conclave.wording import format_measured, same_decimals
 
 STEPS_MAX: Final = 20_000
 """Search steps in addition to one for each revision. Only writes without a known outcome need
@@ -112,14 +122,13 @@ def judge_run(run: Run, history: History) -> Report:
         report = replace(report, operations=disasters.operations())
     report = replace(report, disasters=disasters.measure(report.services, lateness))
     gap = max(compaction_gap(each.history) for each in epochs)
+    verdicts = list(check_epochs(epochs, bounds_for(history)))
+    kept = list(check_kept(epochs, disasters.losses))
     report = replace(
         report,
         checks=(
-            *(
-                _unchecked(run, history, verdict) or _check_result(verdict, gap)
-                for verdict in check_epochs(epochs, bounds_for(history))
-            ),
-            *(_check_result(each, "") for each in check_kept(epochs, disasters.losses)),
+            *(_unchecked(run, history, each) or _check_result(each, gap) for each in verdicts),
+            *(_check_result(each, "") for each in kept),
             *(_unless_disturbed(check, report) for check in _user_checks(run, report)),
         ),
         budget=_all_budget_lines(run, report),
@@ -134,6 +143,8 @@ def judge_run(run: Run, history: History) -> Report:
             for each in report.services
         ),
     )
+    broken = list(violations(run, report, epochs, [*verdicts, *kept]))
+    report = replace(report, findings=tuple(worst_first([*broken, *exceeded_limits(report)])))
     aborted = [Reason(Outcome.ABORTED, run.aborted)] if run.aborted else []
     # The members of a target do not depend on the speed of this machine.
     certain = run.refused or run.target is not None
@@ -141,13 +152,14 @@ def judge_run(run: Run, history: History) -> Report:
         Reason(Outcome.ABORTED, f"the target was not restored to its initial state: {text}")
         for text in (run.target.troubles if run.target else ())
     ]
+    grave = Outcome.VIOLATED if broken else Outcome.ABORTED if aborted or left else Outcome.BUDGET
     reasons = [
-        *_violations(report),
+        *(Reason(grave, each.text) for each in report.findings if is_grave(each)),
         *(aborted if certain else ()),
         *left,
         *_void_reasons(run, report),
         *(() if certain else aborted),
-        *_budget_reasons(report),
+        *(Reason(Outcome.BUDGET, each.text) for each in report.findings if not is_grave(each)),
     ]
     reasons = _with_cause(run, report, reasons)
     reasons += _unobserved_faults(run, lateness, report.duration_ms)
@@ -155,6 +167,7 @@ def judge_run(run: Run, history: History) -> Report:
     if is_complete:
         reasons += [Reason(Outcome.VOID, why) for why in untested_reasons(run)]
     report = replace(report, warnings=(*untested_warnings(run), *report.warnings))
+    report = replace(report, warnings=(*report.warnings, *_early_outage(run, report)))
     if is_complete:  # last, because another limit that was exceeded is a result
         unchecked = (line for line in report.budget if line.note)
         reasons += [
@@ -204,7 +217,7 @@ def measure_run(run: Run, history: History, lateness: Lateness | None = None) ->
     slow = [each for each in samples if each.took_ms > STALL_MS]
     uncounted = partial(uncounted_ms, slow, stall_ms=stall_ms, lateness=lateness)
     failovers = failovers_of(samples, windows, on_cluster, run.events, ended_ms, losses, lateness)
-    return Report(
+    report = Report(
         name=run.name,
         title=run.title,
         outcome="",
@@ -226,6 +239,7 @@ def measure_run(run: Run, history: History, lateness: Lateness | None = None) ->
         plan=run.plan,
         script=run.script,
         command_exited_ms=run.command_exited_ms,
+        steady_ms=run.steady_ms,
         probe_interval_ms=recording.interval_ms,
         stall_ms=stall_ms,
         uncounted_ms=uncounted(list(faults.values())),
@@ -242,7 +256,25 @@ def measure_run(run: Run, history: History, lateness: Lateness | None = None) ->
         logs=run.logs,
         target=run.target,
         services=tuple(service_results(run.services, run.events, run.acting, ended_ms)),
+        power_losses=tuple(_power_losses(run)),
     )
+    longest_ms = report.unavailable_max_ms if measures_outages(report) else None
+    return replace(report, longest_outage_ms=longest_ms)
+
+
+def _power_losses(run: Run) -> Iterator[PowerLoss]:
+    steps = {each.request: each.number for each in run.injections if each.harmful and each.request}
+    for event in (each for each in run.events if each["type"] == "node.power_lost"):
+        number = steps.get(event.get("request", ""))
+        yield PowerLoss(injection=number, node=event["node"], dropped_bytes=event["bytes"])
+
+
+def _early_outage(run: Run, report: Report) -> Iterator[str]:
+    """Yield an outage before the first step that would have exceeded the budget. The run may pass,
+    because the cluster has since been steady."""
+    gap, limit_ms = longest_gap(report, judged=False), run.budget.unavailable_max_ms
+    if gap is not None and limit_ms is not None and gap.length_ms > limit_ms:
+        yield f"the cluster had an outage of {format_measured(gap.length_ms)} before it was steady"
 
 
 def _spares_cluster(step: Injection, services: Set[str], events: Sequence[Event]) -> bool:
@@ -291,7 +323,7 @@ def _all_budget_lines(run: Run, report: Report, slower: float = 1.0) -> tuple[Bu
     services = (replace(each, budget=_scaled_budget(each.budget, slower)) for each in run.services)
     of_services = service_budget_lines(services, report)
     if exited_proxy(report):
-        of_services = (replace(line, found=UNKNOWN, kept=False) for line in of_services)
+        of_services = (replace(line, found=UNKNOWN, value=None, kept=False) for line in of_services)
     return (*budget_lines(_scaled_budget(run.budget, slower), report), *of_services)
 
 
@@ -359,30 +391,14 @@ def _check_result(verdict: Verdict, gap: str) -> CheckResult:
     )
 
 
-def _violations(report: Report) -> Iterator[Reason]:
-    operations = report.operations
-    counts = {
-        "acknowledged writes were lost": operations.lost,
-        "writes were applied twice": operations.duplicated,
-        "linearizable reads were stale": operations.stale,
-    }
-    for what, count in counts.items():
-        if count:
-            yield Reason(Outcome.VIOLATED, f"{count} {what}")
-    for check in report.checks:
-        if check.result == "violated":
-            yield Reason(Outcome.VIOLATED, f"{check.name}: {check.findings[0]}")
-
-
 def _with_cause(run: Run, report: Report, reasons: Sequence[Reason]) -> list[Reason]:
-    """Put a known cause before the reasons. A failed step or a silent service stays the first
-    reason, because nothing shows that a busy machine or a stalled disk caused it."""
+    """Add a known cause to the reasons. It comes first only if it makes the run void."""
     worst = reasons[0].outcome if reasons else Outcome.PASSED
     # A cause outside of the cluster: a busy machine, or another program that killed nodes.
     outside = busy_machine(report.environment) or killed_nodes(report.events)
     stalled = stalled_disks(report.events, report.windows)
     if worst is Outcome.VIOLATED and (replaced := replaced_data(report.events, len(run.rollbacks))):
-        return [Reason(worst, replaced), *reasons]
+        return [reasons[0], Reason(worst, replaced), *reasons[1:]]
     if outside and _lacks_answers(run, report, worst):
         cause = Reason(worst, outside)
         return [cause, *reasons] if worst is Outcome.VOID else [*reasons, cause]
@@ -393,7 +409,7 @@ def _with_cause(run: Run, report: Report, reasons: Sequence[Reason]) -> list[Rea
     if worst is Outcome.BUDGET and outside and _within_scaled_budget(run, report):
         return [Reason(Outcome.VOID, outside), *reasons]
     if worst is Outcome.BUDGET and stalled:
-        return [Reason(worst, stalled), *reasons]
+        return [reasons[0], Reason(worst, stalled), *reasons[1:]]
     return list(reasons)
 
 
@@ -402,7 +418,7 @@ def _lacks_answers(run: Run, report: Report, worst: Outcome) -> bool:
     all at the end, or each violation is a service that runs but does not answer."""
     if worst is Outcome.VIOLATED:
         silent = sum(service.outcome == "down" for service in report.services)
-        return silent == len(list(_violations(report)))
+        return silent == sum(map(is_grave, report.findings))
     late = run.slow if run.void else _rate_before(report) < run.steady.operations_min
     return worst is Outcome.VOID and (late or not run.recording.settled)
 
@@ -412,6 +428,8 @@ def _within_scaled_budget(run: Run, report: Report) -> bool:
 
     With n running processes for each processor, everything may take n times as long.
     """
+    if any(map(is_grave, report.findings)):
+        return False
     slower = slowdown(report.environment)
     return killed_nodes(report.events) != "" or all(
         not line.exceeded for line in _all_budget_lines(run, report, slower)
@@ -425,9 +443,10 @@ def _void_reasons(run: Run, report: Report) -> Iterator[Reason]:
     rate, needed = _rate_before(report), run.steady.operations_min
     when = " before the first fault" if any(each.took_effect for each in run.injections) else ""
     if rate < needed and not run.void:
+        found, least = same_decimals(rate, needed, 0)
         texts.append(
-            f"too little traffic{when}: {rate:.0f} operations per second were "
-            f"acknowledged, but {needed:.0f} are needed"
+            f"too little traffic{when}: {found} operations per second were "
+            f"acknowledged, but {least} are needed"
         )
     if not run.recording.settled:
         texts.append(f"the final state is not known: {run.recording.note}")
@@ -443,10 +462,3 @@ def _void_reasons(run: Run, report: Report) -> Iterator[Reason]:
 def _rate_before(report: Report) -> float:
     """Return the acknowledged operations per second before the first fault."""
     return sum(figures.rate for figures in report.load if figures.phase == "before")
-
-
-def _budget_reasons(report: Report) -> Iterator[Reason]:
-    for line in report.budget:
-        if line.exceeded:
-            text = f"{line.name} was {line.found}, the limit is {line.limit}"
-            yield Reason(Outcome.BUDGET, text)

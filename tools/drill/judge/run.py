@@ -40,6 +40,8 @@ class Run(msgspec.Struct, frozen=True, kw_only=True):
     began: str
     """RFC 3339, UTC."""
     recording: Recording
+    steady_ms: float | None = None
+    """As in `Report`."""
     injections: tuple[Injection, ...] = ()
     events: tuple[dict[str, Any], ...] = ()
     """The supervisor's events, with `at_ms`; empty for a foreign etcd."""

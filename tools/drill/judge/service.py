@@ -302,6 +302,20 @@ def _reason(death: Mapping[str, Any], service: str) -> str:
     return f"{subject} exited unexpectedly ({ending(cast(Exit, death))}){detail}"
 
 
+def write_period(service: ServiceRun, number: int) -> tuple[float, float] | None:
+    """Return when the command that wrote an ID began and ended; None = not known. Only missing
+    IDs have their own times. IDs and commands have the same order."""
+    for each, began_ms, ended_ms in service.promises.write_times:
+        if each == number:
+            return began_ms, ended_ms
+    commands = sorted((e for e in service.answers if e.probe == "writes"), key=lambda e: e.sent_ms)
+    numbers = sorted(each[0] for each in service.promises.writes or ())
+    if len(commands) != len(numbers):
+        return None
+    command = commands[numbers.index(number)]
+    return command.sent_ms, command.sent_ms + (command.took_ms or 0.0)
+
+
 def writes_check(service: ServiceRun, result: ServiceResult) -> Iterator[CheckResult]:
     """Yield whether the service has kept its writes, if it has `writes`."""
     name, writes = f"writes of {service.name}", result.writes

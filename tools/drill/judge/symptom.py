@@ -24,6 +24,7 @@ from conclave.tools.drill.report.document import (
     Window,
     write_gaps,
 )
+from conclave.tools.drill.report.gravity import rank
 from conclave.tools.scenario.measure.leaders import TWO_LEADERS_MS
 from conclave.tools.scenario.measure.span import ServiceSpan
 from conclave.wording import format_compared, format_measured
@@ -126,6 +127,13 @@ class Observation:
         ]
         return max(lengths, default=0.0)
 
+    def worst_effect(self, kind: FindingKind) -> ServiceOutage | ServiceSpan | None:
+        """Return the outage or span that counts most against the service."""
+        effects = self.result.effects(kind)
+        if kind == "two-leaders":  # no fault excuses any part of it
+            return max(effects, key=lambda e: self.end_ms(e) - e.began_ms, default=None)
+        return max(effects, key=lambda each: self.longest_with_leader_ms([each]), default=None)
+
     def without_leader_ms(self, began_ms: float, ended_ms: float) -> float:
         """Return for how much of a period etcd had no leader."""
         total_ms = 0.0
@@ -210,14 +218,15 @@ def _merged(periods: Sequence[tuple[float, float]]) -> list[tuple[float, float]]
 
 
 def symptoms(seen: Observation) -> list[Symptom]:
-    """Return all symptoms, the most important one first."""
-    return [
+    """Return all symptoms, the worst kind first."""
+    found = [
         *_broken_guarantees(seen),
         *_leaderless(seen),
         *_stale(seen),
         *_unserved(seen),
         *_deposed(seen),
     ]
+    return sorted(found, key=lambda each: rank(each.kind))
 
 
 def _broken_guarantees(seen: Observation) -> Iterator[Symptom]:

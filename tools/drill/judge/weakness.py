@@ -17,6 +17,7 @@ import msgspec
 from msgspec.structs import replace
 
 from conclave.tools.drill.judge.cause import busy_machine, exited_proxy
+from conclave.tools.drill.judge.finding.origin import not_known, of_effect, of_fault
 from conclave.tools.drill.judge.symptom import SWITCH, Effect, Observation, Symptom, Trial, symptoms
 from conclave.tools.drill.library.weakness import (
     ALLOWED_MS,
@@ -25,7 +26,8 @@ from conclave.tools.drill.library.weakness import (
     WEAKNESSES,
     Subject,
 )
-from conclave.tools.drill.report.document import Injection, Outcome, Report
+from conclave.tools.drill.report.document import DrillFinding, Injection, Outcome, Report
+from conclave.tools.drill.report.gravity import is_grave, rank
 from conclave.tools.scenario.plan.expected import TOLERANT_SIZE
 from conclave.wording import format_measured
 
@@ -63,6 +65,8 @@ class Finding(msgspec.Struct, frozen=True, kw_only=True):
     doubled: int | None = None
     reason: str = ""
     """What was found, or why it was not tested."""
+    finding: DrillFinding | None = None
+    """What was found, with its fault."""
     remedy: str = ""
     """The usual fix for what was found."""
     log: tuple[str, ...] = ()
@@ -104,7 +108,7 @@ def verdict(trial: Trial, report: Report) -> Finding:
     weakness, result = seen.weakness, seen.result
     cost, wrong = _cost(seen), symptoms(seen)
     if any(each.certain for each in wrong):
-        return _found(cost, _with_own_remedy(wrong, weakness.remedy))
+        return _found(seen, cost, _with_own_remedy(wrong, weakness.remedy))
     if seen.faults and all(each.idle for each in seen.faults):
         return Finding(reason="the fault did not affect its traffic")
     if why := _inconclusive(report, has_symptoms=bool(wrong)):
@@ -137,27 +141,53 @@ def verdict(trial: Trial, report: Report) -> Finding:
 
 def with_finding(report: Report, trial: Trial) -> Report:
     """Return the report of a drill with a verdict that agrees with its finding. A violation stays
-    the first reason, and so does any failure beside "not tested"."""
+    the first reason, and so does a worse finding, or any failure beside "not tested"."""
     found, name = verdict(trial, report), trial.subject.service
     if found.found is False or (found.undecided and found.reason in report.reasons):
         return report
-    outcome = Outcome.BUDGET if found.found else Outcome.VOID
-    text = f"{name} has a weakness" if found.found else "not tested"
+    if found.finding is None:
+        reason = f"not tested: {found.reason}"
+        if report.exit_code:
+            return replace(report, reasons=(*report.reasons, reason))
+        return replace(report, outcome="void", exit_code=int(Outcome.VOID), reasons=(reason,))
+    weakness = replace(found.finding, text=f"{name} has a weakness: {found.finding.text}")
     services = tuple(
-        replace(each, outcome="budget")
-        if found.found and (each.name, each.outcome) == (name, "passed")
-        else each
+        replace(each, outcome="budget") if (each.name, each.outcome) == (name, "passed") else each
         for each in report.services
     )
-    report, reason = replace(report, services=services), f"{text}: {found.reason}"
-    if report.exit_code == Outcome.VIOLATED or (report.exit_code and not found.found):
-        return replace(report, reasons=(*report.reasons, reason))
-    reasons = (reason, *report.reasons)
-    return replace(report, outcome=outcome.name.lower(), exit_code=int(outcome), reasons=reasons)
+    is_violated = report.exit_code == Outcome.VIOLATED
+    # The weakness explains the findings of its kind, but it is no violation.
+    worse = [
+        each
+        for each in report.findings
+        if rank(each.kind) < rank(weakness.kind) or (is_violated and is_grave(each))
+    ]
+    findings = (*worse, weakness, *report.findings[len(worse) :])
+    first = [each.text for each in (*worse, weakness)]
+    reasons = tuple(dict.fromkeys([*first, *report.reasons]))
+    report = replace(report, services=services, findings=findings, reasons=reasons)
+    if is_violated:
+        return report
+    return replace(report, outcome="budget", exit_code=int(Outcome.BUDGET))
 
 
-def _found(cost: Finding, symptom: Symptom) -> Finding:
-    return replace(cost, found=True, reason=symptom.text, remedy=symptom.remedy)
+def _with_fault(seen: Observation, symptom: Symptom) -> DrillFinding:
+    report, text = seen.report, symptom.text
+    if symptom.cause is not None:
+        return of_fault(report, "during", symptom.cause.number).finding(symptom.kind, text)
+    if (effect := seen.worst_effect(symptom.kind)) is not None:
+        length_ms = effect.length_ms(report.duration_ms)
+        return of_effect(report, effect).finding(symptom.kind, text, length_ms)
+    # A wrong write and an exit are violations, whose faults are known already.
+    for each in report.findings:
+        if each.kind == symptom.kind and each.injection is not None:
+            return of_fault(report, "see", each.injection).finding(each.kind, text, each.size)
+    return not_known(report).finding(symptom.kind, text)
+
+
+def _found(seen: Observation, cost: Finding, symptom: Symptom) -> Finding:
+    finding = _with_fault(seen, symptom)
+    return replace(cost, found=True, reason=symptom.text, remedy=symptom.remedy, finding=finding)
 
 
 def _with_own_remedy(wrong: list[Symptom], remedy: str) -> Symptom:
@@ -241,7 +271,7 @@ def _judge_symptoms(seen: Observation, cost: Finding, wrong: list[Symptom]) -> F
         return replace(cost, reason=reason)
     busy = busy_machine(seen.report.environment)
     doubt = "; the machine was busy, so rerun this drill" if busy else ""
-    return _found(cost, wrong[0]._replace(text=wrong[0].text + doubt))
+    return _found(seen, cost, wrong[0]._replace(text=wrong[0].text + doubt))
 
 
 def _ends_too_soon(fault: Injection, seen: Observation) -> bool:

@@ -6,7 +6,7 @@ None = not known. Within a schema version, fields are only added.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from enum import IntEnum
 from typing import Any, Final, Literal, TypeAlias
 
@@ -24,17 +24,23 @@ FAILOVER: Final = "failover"
 Phase: TypeAlias = Literal["before", "during", "after"]
 """Before the first fault, until the end of the last fault, or after it."""
 FindingKind: TypeAlias = Literal[
-    "two-leaders",
     "lost",
     "duplicated",
+    "guarantee",
+    "two-leaders",
     "exit",
+    "command",
+    "given-up",
     "no-leader",
     "stale",
     "outage",
     "degraded",
+    "latency",
     "deposed",
+    "recovery",
+    "elections",
 ]
-"""The most important kind first."""
+"""The worst kind first. All lists of findings have this order (`gravity`)."""
 RowKind: TypeAlias = Literal["request", "fault", "finding", "state", "log"]
 LINK_OPTIONS: Final = {
     **{key: f"--{key}" for key in ("delay", "jitter", "loss", "reorder", "corrupt", "rate")},
@@ -270,6 +276,9 @@ class BudgetLine(msgspec.Struct, frozen=True, kw_only=True):
     """The maximum allowed value."""
     found: str
     """The measured value. Like `limit`, it is a string with its unit: "1.5s", "2"."""
+    value: float | None = None
+    """The measured value without rounding: milliseconds, a count, or a fraction from 0 to 1.
+    None = `found` is not a number."""
     kept: bool
     """Whether the value was within the limit."""
     whole_run: bool = False
@@ -281,6 +290,36 @@ class BudgetLine(msgspec.Struct, frozen=True, kw_only=True):
     def exceeded(self) -> bool:
         """Whether a measured value was above the limit."""
         return not self.kept and self.found != UNKNOWN
+
+    @property
+    def excess(self) -> str:
+        """The words for an exceeded limit."""
+        return f"{self.name} was {self.found}, the limit is {self.limit}"
+
+
+class DrillFinding(msgspec.Struct, frozen=True, kw_only=True):
+    """A failed check, an exceeded limit, or a weakness of a service."""
+
+    kind: FindingKind
+    """What went wrong. The values are listed from the worst to the least serious."""
+    text: str
+    """The finding with its fault, as in `reasons`."""
+    size: float = 0.0
+    """A count, milliseconds or a fraction. Within a kind, the largest finding is the worst."""
+    injection: int | None = None
+    """The fault that `text` names; None = no fault caused it, or the fault is not known."""
+
+
+class PowerLoss(msgspec.Struct, frozen=True, kw_only=True):
+    """The data that a power loss dropped on one node or service."""
+
+    injection: int | None
+    """The number of the fault; None = it was not a step of the drill."""
+    node: str
+    """The node or service."""
+    dropped_bytes: int | None
+    """The unsynced bytes that were removed from its write-ahead log. None = the process had not
+    recorded what it synced, so its files are unchanged."""
 
 
 class ServiceOutage(msgspec.Struct, frozen=True, kw_only=True):
@@ -472,6 +511,10 @@ class ServiceResult(msgspec.Struct, frozen=True, kw_only=True):
     findings: tuple[ServiceFinding, ...] = ()
     """Why it did not pass, the most important finding first; at most three of each kind."""
 
+    def effects(self, kind: FindingKind) -> Sequence[ServiceOutage | ServiceSpan]:
+        """Return its outages, or its spans of one kind."""
+        return self.outages if kind == "outage" else [e for e in self.spans if e.kind == kind]
+
     @property
     def lasting(self) -> set[SpanKind]:
         """The broken promises that lasted until the end of the run."""
@@ -574,10 +617,12 @@ class Report(msgspec.Struct, frozen=True, kw_only=True):
     exit_code: int
     """The exit code of `conclave drill run`."""
     reasons: tuple[str, ...] = ()
-    """Why the drill did not pass, the most important reason first."""
+    """Why the drill did not pass. The first reason is the headline of every format."""
+    findings: tuple[DrillFinding, ...] = ()
+    """The reasons that are findings, the worst one first."""
     warnings: tuple[str, ...] = ()
-    """Faults that had no effect, only a partial one, or came after the command had exited, and
-    unexplained elections."""
+    """Faults that had no effect, only a partial one, or came after the command had exited,
+    unexplained elections, and a long outage before the first step."""
     seed: int
     """The seed of all random choices."""
     engine: Literal["conclave", "etcd"] = "conclave"
@@ -604,6 +649,11 @@ class Report(msgspec.Struct, frozen=True, kw_only=True):
     command_exited_ms: float | None = None
     """When the command of `conclave run --drill` exited; negative = before the workload started.
     None = it outlasted the drill, or there is no such command."""
+    steady_ms: float | None = None
+    """When the cluster was steady, and the steps began. An outage that ended before is not judged,
+    unless the run has no fault."""
+    longest_outage_ms: float | None = None
+    """The value that `unavailable_max` limits; None = the workload had no writers."""
     probe_interval_ms: float
     """The interval between two writes of one client, and so the resolution of outages."""
     stall_ms: float = 100.0
@@ -633,6 +683,8 @@ class Report(msgspec.Struct, frozen=True, kw_only=True):
     """The impact of the drill on each service."""
     disasters: tuple[Disaster, ...] = ()
     """The downtime and the loss after each lost disk, recovery and restore."""
+    power_losses: tuple[PowerLoss, ...] = ()
+    """What each power loss has dropped."""
     events: tuple[dict[str, Any], ...] = ()
     """The supervisor's events, as in events.jsonl, with `at_ms`."""
     logs: dict[str, tuple[str, ...]] = {}
@@ -645,16 +697,25 @@ class Report(msgspec.Struct, frozen=True, kw_only=True):
             usual = "etcd" if self.engine == "etcd" else "fast"
             msgspec.structs.force_setattr(self, "leader_loss", usual)
 
+    def __repr__(self) -> str:
+        """The verdict, which pytest shows for a failed assertion about a report."""
+        return f"<Report {': '.join((self.name, self.outcome, *self.reasons[:1]))}>"
+
+    @property
+    def faults(self) -> list[Injection]:
+        """The steps that were faults. Readers know a fault by its place in this list, from 1."""
+        return [each for each in self.injections if each.harmful]
+
+    def is_judged(self, gap: Window) -> bool:
+        """Return whether an outage counts for the budget."""
+        first_ms = min((each.at_ms for each in self.injections if each.took_effect), default=0.0)
+        during_steps = self.steady_ms is not None and gap.ended_ms > self.steady_ms
+        return during_steps or gap.injection is not None or gap.began_ms >= first_ms
+
     @property
     def write_gaps_ms(self) -> list[float]:
-        """The outages of writes of the client that fails over. If the run has faults, only those
-        since the first one."""
-        first_ms = min((each.at_ms for each in self.injections if each.took_effect), default=0.0)
-        return [
-            window.length_ms
-            for window in write_gaps(self.windows)
-            if window.injection is not None or window.began_ms >= first_ms
-        ]
+        """The outages of writes of the client that fails over, as far as they are judged."""
+        return [each.length_ms for each in write_gaps(self.windows) if self.is_judged(each)]
 
     @property
     def unavailable_max_ms(self) -> float:

@@ -229,6 +229,7 @@ class RecordedRun:
             environment=environment(status),
             began=rfc3339(self._began),
             recording=recording,
+            steady_ms=result.steady_ms,
             injections=done,
             events=tuple(events),
             logs=self._logs.around(done, recording.began_at_ms),

@@ -12,6 +12,7 @@ A new figure is a row or a block in `content`. The forms follow by themselves. `
     trace        the requests around each finding about a service
     service      outages of services          event: the supervisor's events
     disaster     lost disks, restores and recoveries
+    power        the data that power losses have dropped
     target       the state in which a drill has left a target
 
 `service_summary` sums up the cost of a drill for the users of services.

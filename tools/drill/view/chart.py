@@ -3,7 +3,8 @@
 Both drawings have the same time axis, so that they can be read one below the other. The timeline
 has rows, called *lanes*, with causes above effects:
 
-    faults     ▌1   ▌2
+    faults     ▌1 kill leader → n1
+                    ▌2 pause leader → n2
     leader     n1 ████ n2 ██
     outage     ▐    ▐
     load       ▇▇▅▇▇▅▇▇▇▇▇      answers and failures per second
@@ -19,7 +20,7 @@ from typing import Final
 
 from markupsafe import Markup
 
-from conclave.tools.drill.report.document import FAILOVER, Report
+from conclave.tools.drill.report.document import FAILOVER, Report, Window
 from conclave.tools.drill.view.service_summary import SPANS
 from conclave.tools.drill.view.story import Fault, Stretch, course, faults, leaderships, moment
 from conclave.tools.report.drawing import (
@@ -39,10 +40,12 @@ from conclave.tools.report.drawing import (
     latency_scale,
     path_through,
     round_step,
+    stacked_lane,
     svg,
 )
 from conclave.tools.report.markup import element
 from conclave.tools.report.word import short
+from conclave.wording import format_measured
 
 LOAD: Final = 110
 LATENCY: Final = 140
@@ -53,11 +56,11 @@ LOOPBACK: Final = "127.0.0.1"
 
 def service_svg(report: Report, colours: Colours = COLOURS, width: int = WIDTH) -> Markup:
     """Return the faults above what they have done to services."""
-    pen, rows = Pen(report.duration_ms, colours, width), service_lanes(report)
-    parts = [part for place, row in enumerate(rows) for part in lane(pen, place * LANE, row)]
-    parts += pen.seconds(0, LANE * len(rows), _marks(report))
+    pen = Pen(report.duration_ms, colours, width)
+    drawn, bottom = _drawn(pen, service_lanes(report))
+    parts = [*pen.seconds(0, bottom, _marks(report)), *drawn]
     title = "Timeline of faults and of service leaders, outages and stale data"
-    return svg(width, LANE * len(rows) + AXIS, title, parts, colours)
+    return svg(width, bottom + AXIS, title, parts, colours)
 
 
 def service_lanes(report: Report) -> list[Lane]:
@@ -68,10 +71,15 @@ def service_lanes(report: Report) -> list[Lane]:
         for span in service.spans:
             leads = span.kind == "leader"
             name = f"{span.replicas[0]} leads" if leads else own + SPANS[span.kind]
-            bar = Bar(span.began_ms, span.length_ms(report.duration_ms))
+            length_ms = span.length_ms(report.duration_ms)
+            bar = (
+                Bar(span.began_ms, length_ms)
+                if leads
+                else _timed(span.began_ms, length_ms, *span.replicas)
+            )
             rows[name, "reign" if leads else "gap"].append(bar)
         for one in service.outages:
-            bar = Bar(one.began_ms, one.length_ms(report.duration_ms))
+            bar = _timed(one.began_ms, one.length_ms(report.duration_ms))
             rows[f"{own}outage {one.probe}".rstrip(), "gap"].append(bar)
     keys = sorted(rows, key=lambda key: key[1] != "reign")[: 2 * CLIENTS_MAX]
     return [_fault_lane(report), *(Lane(*key, rows[key]) for key in keys)] if rows else []
@@ -90,9 +98,9 @@ def service_strips(report: Report, cells: int) -> list[tuple[str, str]]:
 
 def timeline_svg(report: Report, colours: Colours = COLOURS, width: int = WIDTH) -> Markup:
     """Return faults, leaders, campaigns and outages above the load, on one time axis."""
-    pen, rows = Pen(report.duration_ms, colours, width), lanes(report)
-    top = LANE * len(rows) + LEGEND
-    parts = [part for place, row in enumerate(rows) for part in lane(pen, place * LANE, row)]
+    pen = Pen(report.duration_ms, colours, width)
+    parts, bottom = _drawn(pen, lanes(report))
+    top = bottom + LEGEND
     parts += _load(pen, top, course(report, POINTS_MAX))
     parts += pen.seconds(top, top + LOAD, _marks(report))
     parts += pen.legend(top - 5, [("acked/s", "load"), ("failed/s", "gap")])
@@ -145,7 +153,7 @@ def lanes(report: Report) -> list[Lane]:
     )
     for client in clients[:CLIENTS_MAX]:
         gaps = [
-            Bar(one.began_ms, one.ended_ms - one.began_ms)
+            Bar(one.began_ms, one.ended_ms - one.began_ms, _gap_text(report, one))
             for one in report.windows
             if one.client == client and one.kind == "write"
         ]
@@ -155,9 +163,30 @@ def lanes(report: Report) -> list[Lane]:
             )
         )
     for service in report.services[:CLIENTS_MAX]:
-        outages = [Bar(one.began_ms, one.length_ms(report.duration_ms)) for one in service.outages]
+        outages = [
+            _timed(one.began_ms, one.length_ms(report.duration_ms)) for one in service.outages
+        ]
         rows.append(Lane(f"outage {service.name}", "gap", outages))
     return [row for row in rows if row.bars]
+
+
+def _drawn(pen: Pen, rows: Sequence[Lane]) -> tuple[list[Markup], int]:
+    """Return the lanes, and their height. The faults come first."""
+    parts, y = list[Markup](), 0
+    for row in rows:
+        drawn, height = (
+            stacked_lane(pen, row) if row.colour == "fault" else (lane(pen, y, row), LANE)
+        )
+        parts, y = parts + drawn, y + height
+    return parts, y
+
+
+def _timed(began_ms: float, length_ms: float, *replicas: str) -> Bar:
+    return Bar(began_ms, length_ms, ", ".join([format_measured(length_ms), *replicas]))
+
+
+def _gap_text(report: Report, gap: Window) -> str:
+    return format_measured(gap.length_ms) + ("" if report.is_judged(gap) else ", not judged")
 
 
 def _marks(report: Report) -> list[float]:
@@ -171,7 +200,8 @@ def _fault_lane(report: Report) -> Lane:
 
 def _fault_bar(report: Report, place: int, fault: Fault) -> Bar:
     began, ended = fault.injection.at_ms, fault.injection.ended_ms
-    return Bar(began, (report.duration_ms if ended is None else ended) - began, str(place))
+    length_ms = (report.duration_ms if ended is None else ended) - began
+    return Bar(began, length_ms, f"{place} {fault.injection.label}")
 
 
 def _load(pen: Pen, top: float, intervals: Sequence[Stretch]) -> list[Markup]:

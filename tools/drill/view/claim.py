@@ -138,7 +138,7 @@ def _service_claim(report: Report, service: ServiceResult) -> Claim:
         return Claim(VIOLATED, "it lost or duplicated writes")
     limits = [line for line in report.budget if line.name.startswith(f"{service.name}.")]
     if line := next((each for each in limits if each.exceeded), None):
-        return Claim(OVER_BUDGET, f"{line.name} was {line.found}, the limit is {line.limit}")
+        return Claim(OVER_BUDGET, line.excess)
     if report.outcome != "budget" and not all(line.kept for line in limits):
         return Claim(UNDECIDED, "a metric with a limit was not measured")
     if service.outcome != "passed":

@@ -22,6 +22,7 @@ import msgspec
 
 from conclave.tools.drill.report.coverage import measures_outages
 from conclave.tools.drill.report.document import Failover, Outcome, Report, ServiceResult
+from conclave.tools.drill.report.figures import elections
 from conclave.tools.drill.view.story import outcome_name
 from conclave.tools.report.word import NONE, plural
 from conclave.tools.terminal.view.colour import PLAIN, Paint
@@ -145,8 +146,8 @@ def samples(reports: Sequence[Report]) -> list[tuple[str, str, Values]]:
         (name, "ms", known(map(of, with_writes if name == "unavailable" else failovers)))
         for name, of in OF_FAULTS
     ]
-    elections = [one.elections for report in reports if report.events for one in report.failovers]
-    rows.append(("elections", "", known(elections)))
+    counts = (count for report in reports if report.failovers for count in elections(report))
+    rows.append(("elections", "", known(counts)))
     load = [one for report in reports for one in report.load if one.phase == "during"]
     for kind in ("write", "read"):
         rows.append((f"{kind}s", "/s", known(one.rate for one in load if one.kind == kind)))

@@ -10,7 +10,7 @@ import json
 from typing import Final
 
 from conclave.tools.drill.report.coverage import NO_WRITERS, measures_outages
-from conclave.tools.drill.report.document import FAILOVER, BudgetLine, CheckResult, Report
+from conclave.tools.drill.report.document import BudgetLine, CheckResult, Report
 from conclave.tools.drill.view.block import (
     Block,
     Cell,
@@ -40,12 +40,15 @@ from conclave.tools.drill.view.figure import (
     Figure,
     bound_words,
     figures,
+    is_without_fault,
     lateness_note,
     limit_text,
     other_budget,
     relation,
     slow_note,
+    unjudged_note,
 )
+from conclave.tools.drill.view.power import power_blocks
 from conclave.tools.drill.view.service import (
     failure_texts,
     request_rows,
@@ -69,6 +72,7 @@ from conclave.wording import format_measured, format_offset, listed
 BROKEN: Final = Tone("", "✗", "red")
 """The state of a count that should be 0."""
 REFUSED: Final = "failed and unknown operations were never acked, so they violate no guarantee"
+NO_FAULT: Final = "no fault of the drill caused the longest outage"
 COUNTS: Final = {
     "lost": "acked, but missing from the store",
     "duplicated": "applied twice",
@@ -81,7 +85,7 @@ PLAN: Final = "The executed drill"
 
 def verdict(report: Report) -> Verdict:
     """Return the outcome with its reasons, and the data of the run."""
-    count = sum(injection.harmful for injection in report.injections)
+    count = len(report.faults)
     etcd = f"etcd {report.environment.get('etcd', '')}".strip()
     facts = (
         f"seed {report.seed}",
@@ -118,6 +122,7 @@ def sections(report: Report) -> list[Section]:
     ]
     return [
         Section("disasters", "Disasters", disaster_blocks(report)),
+        Section("power", "Power loss", power_blocks(report)),
         Section("services", "Services", service_blocks(report)),
         Section("requests", "Requests around the findings", trace_blocks(report)),
         *([*others, *load] if folded else [*load, *others]),
@@ -163,8 +168,9 @@ def etcd_highlights(report: Report) -> list[Highlight]:
     """Return what conclave's own clients saw."""
     by_name = {figure.name: figure for figure in figures(report)}
     recover, done = by_name["recover"], report.operations
+    without_fault = is_without_fault(report) or not report.failovers
     outage = (
-        (longest_outage(report), perspective(by_name["unavailable"]))
+        (longest_outage(report), perspective(by_name["unavailable"], without_fault=without_fault))
         if measures_outages(report)
         else (NONE, NO_WRITERS)
     )
@@ -196,21 +202,17 @@ def count_highlight(report: Report) -> Highlight:
 
 
 def longest_outage(report: Report) -> str:
-    """Return the longest outage of writes for the client that fails over, whether or not a fault
-    caused it."""
-    gaps = [
-        one.length_ms for one in report.windows if (one.client, one.kind) == (FAILOVER, "write")
-    ]
-    outages = [one.unavailable_ms for one in report.failovers]
-    return format_measured(max([*gaps, *outages], default=None))
+    """Return the longest outage that the budget judges."""
+    is_measured = report.failovers or report.write_gaps_ms or figures(report)[0].budget
+    return format_measured(report.unavailable_max_ms if is_measured else None)
 
 
-def perspective(figure: Figure) -> str:
+def perspective(figure: Figure, *, without_fault: bool = False) -> str:
     """Return the median and the limit that put a maximum into perspective."""
-    if figure.over_faults is None:
-        return "not caused by a fault"
-    low, middle, high = figure.over_faults
-    usual = "for every fault" if low == high else f"median {figure.write(middle)}"
+    usual = "not caused by a fault"
+    if figure.over_faults is not None and not without_fault:
+        low, middle, high = figure.over_faults
+        usual = "for every fault" if low == high else f"median {figure.write(middle)}"
     limits = [limit_text(line) for line in figure.budget if "_max" in line.name]
     return usual + (f" · budget {limits[0]}" if limits else "")
 
@@ -243,6 +245,8 @@ def cost(report: Report) -> list[Block]:
         ),
         Note("" if report.services else leader_loss_note(report.leader_loss)),
         Table("metrics", [Column(title, title in titles[1:4]) for title in titles], rows),
+        Note(NO_FAULT if report.failovers and is_without_fault(report) else ""),
+        unjudged_note(report),
         Note(slow_note(report)),
         Note(lateness_note(report)),
         Items("budget", others),
@@ -389,6 +393,7 @@ def timeline(report: Report) -> list[Block]:
         )
         for one in report.load
     ]
+    places: dict[int | None, str] = {e.number: str(n) for n, e in enumerate(report.faults, 1)}
     gaps = [
         Row(
             (
@@ -396,6 +401,7 @@ def timeline(report: Report) -> list[Block]:
                 one.kind,
                 format_measured(one.began_ms),
                 format_measured(one.length_ms),
+                places.get(one.injection, NONE) if report.is_judged(one) else "not judged",
             ),
             one.length_ms,
         )
@@ -414,7 +420,13 @@ def timeline(report: Report) -> list[Block]:
         ),
         Table(
             "outages",
-            [Column("client"), Column("kind"), Column("start", True), Column("duration", True)],
+            [
+                Column("client"),
+                Column("kind"),
+                Column("start", True),
+                Column("duration", True),
+                Column("fault"),
+            ],
             gaps,
             Depth.EVIDENCE,
             folded=True,

@@ -4,10 +4,13 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable
+from math import inf
 from typing import Final, NamedTuple
 
 from conclave.tools.drill.report.coverage import measures_outages
-from conclave.tools.drill.report.document import BudgetLine, Failover, Report, write_gaps
+from conclave.tools.drill.report.document import BudgetLine, Report, write_gaps
+from conclave.tools.drill.report.figures import elections, longest_gap, outages_ms, recoveries_ms
+from conclave.tools.drill.view.block import Depth, Note
 from conclave.tools.drill.view.story import Spread, spread
 from conclave.tools.report.word import NONE
 from conclave.wording import format_measured
@@ -39,46 +42,67 @@ def count_text(count: float | None) -> str:
     return NONE if count is None else f"{count:g}"
 
 
-ROWS: tuple[tuple[str, str, Callable[[Failover], float | None], bool], ...] = (
-    (
-        "unavailable",
-        "longest write outage for a client that fails over",
-        lambda found: found.unavailable_ms,
-        False,
-    ),
-    ("detect", "from the fault until an election starts", lambda found: found.detect_ms, True),
-    ("elect", "until a leader is elected", lambda found: found.elect_ms, True),
-    ("commit", "until it commits an entry in its term", lambda found: found.commit_ms, True),
-    ("client", "until the client's writes succeed again", lambda found: found.client_ms, True),
-    (
-        "recover",
-        "from the end of the fault until all members have applied all writes",
-        lambda found: found.recover_ms,
-        False,
-    ),
-    ("elections", "per fault", lambda found: found.elections, False),
+def duration_text(milliseconds: float | None) -> str:
+    """Return a duration as text. A recovery may never have ended."""
+    return "never" if milliseconds == inf else format_measured(milliseconds)
+
+
+ROWS: Final = (
+    ("unavailable", "longest write outage for a client that fails over", False),
+    ("detect", "from the fault until an election starts", True),
+    ("elect", "until a leader is elected", True),
+    ("commit", "until it commits an entry in its term", True),
+    ("client", "until the client's writes succeed again", True),
+    ("recover", "from the end of the fault until all members have applied all writes", False),
+    ("elections", "per fault", False),
 )
 
 
 def figures(report: Report) -> list[Figure]:
-    """Return the figures in the order in which they affect clients.
-
-    Elections are counted in the supervisor's events, and outages on writes. Without them, these
-    figures are not known.
-    """
-    known = {"elections": bool(report.events), "unavailable": measures_outages(report)}
+    """Return the figures in the order in which they affect clients."""
     limits = [line for line in report.budget if "." not in line.name]
-    return [
-        Figure(
-            name,
-            explained,
-            spread(map(of, report.failovers)) if known.get(name, True) else None,
-            tuple(line for line in limits if line.name.startswith(f"{name}_")),
-            count_text if name == "elections" else format_measured,
-            part,
-        )
-        for name, explained, of, part in ROWS
-    ]
+    found = []
+    for name, explained, part in ROWS:
+        budget = tuple(line for line in limits if line.name.startswith(f"{name}_"))
+        # Without a fault, only a limit makes the whole run count as one.
+        over_faults = _spread(report, name, bool(budget)) if report.failovers or budget else None
+        write = count_text if name == "elections" else duration_text
+        found.append(Figure(name, explained, over_faults, budget, write, part))
+    return found
+
+
+def _spread(report: Report, name: str, has_limit: bool) -> Spread | None:
+    """Return the values that the budget has judged; None = they were not measured."""
+    match name:
+        case "unavailable":
+            outages = spread(outages_ms(report)) if measures_outages(report) else None
+            return outages and outages._replace(high=report.unavailable_max_ms)
+        case "recover":
+            return spread(ms for ms in recoveries_ms(report).values() if has_limit or ms < inf)
+        case "elections":
+            return spread(elections(report))
+    return spread(getattr(each, f"{name}_ms") for each in report.failovers)
+
+
+def unjudged_note(report: Report) -> Note:
+    """Return the longest outage that the budget has left out. The terminal shows it only if no
+    judged one is longer."""
+    if (gap := longest_gap(report, judged=False)) is None:
+        return Note("")
+    why = (
+        "it began before the first fault"
+        if report.steady_ms is None
+        else "it ended before the cluster was steady and the steps began"
+    )
+    length, began = format_measured(gap.length_ms), format_measured(gap.began_ms)
+    is_longest = gap.length_ms > max(report.unavailable_max_ms, FAST_MS)
+    text = f"not judged: an outage of {length} at {began}, because {why}"
+    return Note(text, Depth.SUMMARY if is_longest else Depth.REPORT)
+
+
+def is_without_fault(report: Report) -> bool:
+    """Return whether the longest outage is longer than that of any fault."""
+    return report.unavailable_max_ms > max((e.unavailable_ms for e in report.failovers), default=0)
 
 
 def slow_note(report: Report) -> str:

@@ -38,7 +38,7 @@ ROWS_MAX: Final = 50
 TRACE_ROW_MAX: Final = 800
 TITLE_MAX: Final = 200
 MEANING_MAX: Final = 2_000
-VERDICT: Final = frozenset({"disasters", "services", "cost", "promises"})
+VERDICT: Final = frozenset({"disasters", "power", "services", "cost", "promises"})
 """Sections that a GitHub summary of a passed drill has."""
 
 
@@ -60,11 +60,12 @@ def opening(report: Report) -> list[str]:
     """Return outcome, reasons and the most important results."""
     found = verdict(report)
     facts = (plain(found.title), *found.facts, f"exit code {report.exit_code}")
-    reasons, more = first(found.reasons, FINDINGS_MAX, "report.json")
+    reasons, more = first(found.reasons[1:], FINDINGS_MAX, "report.json")
     warnings, more_warnings = first(found.warnings, FINDINGS_MAX, "report.json")
     highlights = [f"{plain(one.label)} **{one.value}** ({one.below})" for one in found.highlights]
     blocks = [
         f"## {found.tone.glyph} {plain(found.name)}: {found.tone.word.lower()}",
+        *(f"**{plain(text, MEANING_MAX).strip()}**" for text in found.reasons[:1]),
         " · ".join(filter(None, facts)),
         bullets([*map(plain, reasons), more]),
         plain(found.meaning, MEANING_MAX),

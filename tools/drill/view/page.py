@@ -47,7 +47,7 @@ LINES_MAX: Final = 500
 LINE_MAX: Final = 400
 CELL_MAX: Final = 400
 LOGS_MAX: Final = 50
-FIRST: Final = ("disasters", "services", "requests")
+FIRST: Final = ("disasters", "power", "services", "requests")
 
 
 def html_page(report: Report) -> str:

@@ -8,7 +8,7 @@ from typing import Final
 from conclave.tools.drill.report.document import Report, ServiceOutage, ServiceResult
 from conclave.tools.drill.view.service_summary import SPANS
 from conclave.tools.drill.view.story import Fault, faults
-from conclave.tools.report.word import NONE, clipped
+from conclave.tools.report.word import NONE, clipped, percent
 from conclave.tools.terminal.view.table import ESCAPE
 from conclave.wording import format_measured, format_offset
 
@@ -44,7 +44,7 @@ def request_rows(report: Report) -> list[tuple[str, ...]]:
             f"{service.name} {one.probe}".rstrip(),
             one.phase if one.injection is None else f"{one.phase} {numbers[one.injection]}",
             f"{one.requests:,}",
-            share(one.failed / one.requests),
+            percent(one.failed / one.requests),
             format_measured(one.p50_ms),
             format_measured(one.p99_ms),
         )
@@ -61,15 +61,10 @@ def failure_texts(report: Report) -> list[str]:
         for service in report.services
         if service.failed_share is not None
         for text in (
-            f"{service.name} {share(service.failed_share)} overall",
-            f"{service.name} {share(service.failed_worst_second or 0.0)} in the worst second",
+            f"{service.name} {percent(service.failed_share)} overall",
+            f"{service.name} {percent(service.failed_worst_second or 0.0)} in the worst second",
         )
     ]
-
-
-def share(part: float) -> str:
-    """Return a share with three digits: `33.3%`."""
-    return f"{100 * part:.3g}%"
 
 
 def service_logs(report: Report) -> list[tuple[str, Sequence[str]]]:

@@ -23,6 +23,11 @@ SPANS: Final[Mapping[str, str]] = {
 }
 FINDING_NAMES: Final[Mapping[str, str]] = {**SPANS, "two-leaders": "two leaders (split brain)"}
 """The same for figures and sentences, which have more room than the row of a chart."""
+LIMITS: Final[Mapping[str, str]] = {
+    "longest outage": "unavailable_max",
+    **{name: f"{kind.replace('-', '_')}_max" for kind, name in FINDING_NAMES.items()},
+}
+"""The key in the budget for each figure."""
 SERVICES_MAX: Final = 4
 SENTENCES_MAX: Final = 10
 TEXT_MAX: Final = 80
@@ -45,12 +50,17 @@ def highlights_of(service: ServiceResult) -> Iterator[Highlight]:
 
 
 def service_highlights(report: Report) -> list[Highlight]:
-    """Return the figures of the first services, each with the name of its service."""
-    return [
-        each._replace(label=f"{short(service.name, TEXT_MAX)}: {each.label}")
-        for service in report.services[:SERVICES_MAX]
-        for each in highlights_of(service)
-    ]
+    """Return the figures of the first services, each with the name of its service. A figure that
+    has exceeded its limit is marked."""
+    exceeded = {line.name: line.limit for line in report.budget if line.exceeded}
+    found = []
+    for service in report.services[:SERVICES_MAX]:
+        for each in highlights_of(service):
+            shown = each._replace(label=f"{short(service.name, TEXT_MAX)}: {each.label}")
+            if limit := exceeded.get(f"{service.name}.{LIMITS.get(each.label)}"):
+                shown = shown._replace(below=f"{each.below} · budget {limit}", colour="red")
+            found.append(shown)
+    return found
 
 
 def service_figures(service: ServiceResult) -> Items:
@@ -81,8 +91,7 @@ def untested_figures(service: ServiceResult) -> Items:
 
 def fault_sentences(report: Report) -> list[Note]:
     """Return what each fault has done to the services. Of many, those with an effect come first."""
-    faults = [each for each in report.injections if each.harmful]
-    told = [(place, fault, _effects(report, fault)) for place, fault in enumerate(faults, 1)]
+    told = [(place, fault, _effects(report, fault)) for place, fault in enumerate(report.faults, 1)]
     chosen = sorted(told, key=lambda row: not row[2])[:SENTENCES_MAX]
     return [
         Note(f"Fault {place}, {short(fault.label, TEXT_MAX)}: {said}.")

@@ -20,6 +20,7 @@ from conclave.tools.drill.report.document import (
     gaps_of,
 )
 from conclave.tools.report.verdict import Tone
+from conclave.tools.report.word import short
 from conclave.wording import format_measured
 
 OUTCOMES: Final[Mapping[str, Tone]] = {
@@ -206,19 +207,23 @@ def bars(values: Iterable[float | None]) -> str:
 
 
 def marks(report: Report, width: int) -> str:
-    """Return the numbers of the faults at their positions below a line of `bars`."""
-    cells = [" "] * width
-    for number, fault in enumerate(faults(report), 1):
-        place = int(fault.injection.at_ms / max(report.duration_ms, 1.0) * width)
-        text = str(number)
-        if 0 <= place <= width - len(text) and set(cells[max(0, place - 1) : place + 3]) <= {" "}:
-            cells[place : place + len(text)] = text
-    return "".join(cells).rstrip()
+    """Return the faults at their positions below a line of `bars`. Each has its number, and as much
+    of its step and its nodes as there is room for."""
+    places = [int(each.at_ms / max(report.duration_ms, 1.0) * width) for each in report.faults]
+    line, ends = "", [*places[1:], width + 1]
+    for number, (fault, place, end) in enumerate(zip(report.faults, places, ends, strict=False), 1):
+        nodes = ",".join(fault.nodes)
+        names = (fault.label, f"{fault.verb} {nodes}", nodes, fault.verb)
+        texts = (short(f"{number} {name}".rstrip(), width) for name in names if name)
+        text = next((each for each in texts if len(each) < end - place), str(number))
+        if len(line) + bool(line) <= place <= width - len(text):
+            line = line.ljust(place) + text
+    return line
 
 
 def course_rows(report: Report, cells: int) -> list[tuple[str, str, str]]:
-    """Return rate and latency over the run as label, largest value and bars, with the numbers of
-    the faults below."""
+    """Return rate and latency over the run as label, largest value and bars, with the faults
+    below."""
     intervals = course(report, cells)
     if not intervals:
         return []

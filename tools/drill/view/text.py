@@ -1,7 +1,7 @@
 """Writes a report for the terminal. Pure.
 
-Lines have at most 80 columns, except commands. `-` stands for a figure that is not known. Colour
-only repeats what a word or symbol says.
+Lines have at most 80 columns, except commands and the headline, which a search of a log must find
+whole. `-` stands for a figure that is not known. Colour only repeats what a word or symbol says.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ from conclave.tools.drill.view.content import load_is_folded, load_summary, sect
 from conclave.tools.drill.view.story import course_rows
 from conclave.tools.drill.view.trace import gist, is_problem, left_out_text, moment, row_text
 from conclave.tools.report.verdict import Tone, Verdict
-from conclave.tools.report.word import plural, short
+from conclave.tools.report.word import abridged, plural, short
 from conclave.tools.terminal.view.colour import PLAIN, Paint
 from conclave.tools.terminal.view.table import GAP, columns, printable, width
 
@@ -81,12 +81,8 @@ def headlines(report: Report, paint: Paint = PLAIN) -> list[str]:
     cause, *others = found.reasons or ("",)
     if not cause:
         return [f"{opening}  {facts}"]
-    cause = short(cause, REASON_MAX)
-    if width(name) + width(word) + width(cause) + 4 <= WIDTH:
-        first = [f"{opening}  {paint(cause, state.colour)}", f"  {facts}"]
-    else:
-        first = [f"{opening}  {facts}", *reason_lines([cause], found, paint)]
-    return [*first, *reason_lines(others, found, paint)]
+    first = f"{opening}  {paint(abridged(cause, REASON_MAX), state.colour)}"
+    return [first, f"  {facts}", *reason_lines(others, found, paint)]
 
 
 def reason_lines(reasons: Sequence[str], found: Verdict, paint: Paint) -> list[str]:
@@ -94,7 +90,7 @@ def reason_lines(reasons: Sequence[str], found: Verdict, paint: Paint) -> list[s
     lines = [
         paint(line, found.tone.colour)
         for reason in reasons[:REASONS_MAX]
-        for line in wrapped(short(reason, REASON_MAX), "  ")
+        for line in wrapped(abridged(reason, REASON_MAX), "  ")
     ]
     more = len(reasons) - REASONS_MAX
     return [*lines, f"  and {more} more"] if more > 0 else lines

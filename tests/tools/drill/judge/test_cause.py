@@ -19,8 +19,9 @@ from tests.tools.drill.judge.test_judge import lose, play
 
 BROKEN = Budget(elections_max=0)
 TIGHT = Budget(write_p99_max_ms=1.5)
-TOO_LATE = "write_p99_max was 1.9ms, the limit is 1.5ms"
-EXCEEDED = "elections_max was 1, the limit is 0"
+TOO_LATE = "write_p99_max was 1.9ms, the limit is 1.5ms (the worst during fault 1: kill n1)"
+EXCEEDED = "elections_max was 1, the limit is 0 (after fault 1: kill n1)"
+LOST = "1 acknowledged writes were lost (the last one on n1 during fault 1: kill n1)"
 BUSY = "the machine was too busy: load 18 on 2 CPUs"
 
 
@@ -82,7 +83,7 @@ def test_busy_machine_hides_neither_a_pass_nor_a_loss() -> None:
 
     assert passed.exit_code == Outcome.PASSED
     assert violated.exit_code == Outcome.VIOLATED
-    assert violated.reasons[0] == "1 acknowledged writes were lost"
+    assert violated.reasons[0] == LOST
 
 
 def test_silent_service_fails_the_run_and_the_busy_machine_is_named() -> None:
@@ -91,7 +92,10 @@ def test_silent_service_fails_the_run_and_the_busy_machine_is_named() -> None:
     report, lost = judged(services=silent), judged(lose, services=silent)
 
     assert report.exit_code == Outcome.VIOLATED
-    assert report.reasons == ("service web: no answer within 1000 ms", BUSY)
+    assert report.reasons == (
+        "service web: no answer within 1000 ms (in a run with only fault 1: kill n1)",
+        BUSY,
+    )
     assert BUSY not in lost.reasons
 
 
@@ -127,7 +131,7 @@ def test_disk_that_stalled_in_the_longest_outage_is_named(at_ms: float, causes: 
 
     report = judged(lambda stage: stage.leave(times=1), load=1, budget=BROKEN, events=events)
 
-    assert (report.exit_code, report.reasons) == (Outcome.BUDGET, (*causes, EXCEEDED))
+    assert (report.exit_code, report.reasons) == (Outcome.BUDGET, (EXCEEDED, *causes))
 
 
 def test_nodes_that_another_program_killed_are_named() -> None:
@@ -151,8 +155,8 @@ def test_loss_by_a_restore_names_the_restore() -> None:
 
     assert report.exit_code == Outcome.VIOLATED
     assert report.reasons[:2] == (
+        LOST,
         "the cluster's data was rolled back to an older state during the run",
-        "1 acknowledged writes were lost",
     )
 
 

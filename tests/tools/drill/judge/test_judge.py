@@ -62,7 +62,7 @@ def lose(stage: Stage) -> None:
             None,
             {"budget": Budget(elections_max=0)},
             Outcome.BUDGET,
-            "elections_max was 1, the limit is 0",
+            "elections_max was 1, the limit is 0 (after fault 1: kill n1)",
         ),
         (None, {"aborted": "n2 did not come back"}, Outcome.ABORTED, "n2 did not come back"),
         (
@@ -85,7 +85,12 @@ def lose(stage: Stage) -> None:
             Outcome.VOID,
             "elections_max: unknown",
         ),
-        (lose, {"aborted": "x", "void": "y"}, Outcome.VIOLATED, "1 acknowledged writes were lost"),
+        (
+            lose,
+            {"aborted": "x", "void": "y"},
+            Outcome.VIOLATED,
+            "1 acknowledged writes were lost (the last one on n1 during fault 1: kill n1)",
+        ),
     ],
 )
 def test_worst_reason_names_the_outcome(
@@ -119,7 +124,7 @@ def test_budget_has_units() -> None:
         ("unavailable_max", "1.50s", True),
         ("recover_max", "250.0ms", True),
         ("elections_max", "2", True),
-        ("failed_max", "0.50%", True),
+        ("failed_max", "0.5%", True),
     ]
 
 
@@ -130,10 +135,12 @@ def test_budget_has_units() -> None:
         (3_001.0, 3_000.0, ("3.001s", "3.000s", "max 3.001s > 3.000s")),
         (1_412.0, 10_000.0, ("1.41s", "10.00s", "max ≤ 10.00s")),
         (48.0, 10_000.0, ("0.048s", "10.000s", "max ≤ 10s")),
+        (28_130.0, 250.0, ("28.1s", "0.25s", "max 28.1s > 0.25s")),
+        (402.3, 2_000.0, ("0.402s", "2.000s", "max ≤ 2s")),
         (402.3, 0.0, ("402ms", "0ms", "max 402ms > 0ms")),
     ],
 )
-def test_value_and_its_limit_have_the_same_decimals(
+def test_value_and_its_limit_have_the_same_unit(
     found_ms: float, limit_ms: float, texts: tuple[str, str, str]
 ) -> None:
     window = Window(client=FAILOVER, kind="write", began_ms=0.0, ended_ms=found_ms, injection=1)

@@ -88,7 +88,7 @@ def test_service_that_a_step_killed_has_not_died():
         (
             {"services": (replace(LOCKD, budget=ServiceBudget(unavailable_max_ms=20)),)},
             Outcome.BUDGET,
-            "lockd.unavailable_max was 50ms, the limit is 20ms",
+            "lockd.unavailable_max was 50ms, the limit is 20ms (during fault 1: kill n1)",
         ),
         (
             {"services": (replace(LOCKD, probes=0, budget=ServiceBudget(unavailable_max_ms=20)),)},
@@ -98,12 +98,13 @@ def test_service_that_a_step_killed_has_not_died():
         (
             {"services": (LOCKD,), "events": (*OUTAGE, DEATH)},
             Outcome.VIOLATED,
-            "service lockd: it exited unexpectedly (exit code 3): no disk",
+            "service lockd: it exited unexpectedly (exit code 3): no disk"
+            " (during fault 1: kill n1)",
         ),
         (
             {"exec_failed": "./check.sh: exit code 1"},
             Outcome.VIOLATED,
-            "exec: ./check.sh: exit code 1",
+            "exec: ./check.sh: exit code 1 (after fault 1: kill n1)",
         ),
     ],
 )
@@ -177,7 +178,7 @@ def test_list_without_any_id_points_to_its_format():
     report = judge_run(run, stage.history())
 
     assert report.exit_code == Outcome.VIOLATED
-    assert report.reasons[0].endswith("7 8 (all of them; check that 'list' prints one ID per line)")
+    assert "7 8 (all of them; check that 'list' prints one ID per line)" in report.reasons[0]
 
 
 def test_service_is_not_cleared_by_a_drill_that_never_began():

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from itertools import pairwise
 from xml.etree import ElementTree
 
 import msgspec
@@ -14,7 +15,7 @@ from conclave.tools.drill.view.chart import (
     latency_svg,
     timeline_svg,
 )
-from conclave.tools.report.drawing import COLOURS, OF_PAGE, round_step
+from conclave.tools.report.drawing import COLOURS, LEFT, LETTER, OF_PAGE, WIDTH, round_step
 from tests.support import drill_report
 
 
@@ -75,6 +76,31 @@ def test_timeline_draws_each_fault_where_it_began() -> None:
 
     expected = [one.at_ms / report.duration_ms for one in report.injections if one.harmful]
     assert share == pytest.approx(expected, abs=0.001)
+
+
+@pytest.mark.parametrize("faults", [1, 5, 20])
+def test_bar_of_each_fault_has_its_step_and_node(faults: int) -> None:
+    report = drill_report.leader_kill(faults=faults)
+    labels = [f"{place} {each.label}" for place, each in enumerate(report.faults, 1)]
+
+    root = ElementTree.fromstring(timeline_svg(report))
+
+    texts = [each for each in root.iterfind("{*}text") if each.text in labels]
+    assert [each.text for each in texts] == labels
+    rows = sorted((float(e.attrib["y"]), float(e.attrib["x"]), len(e.text or "")) for e in texts)
+    for (y, x, length), (next_y, next_x, _) in pairwise([*rows, (0.0, 0.0, 0)]):
+        assert LEFT <= x <= (next_x if y == next_y else WIDTH) - LETTER * length
+
+
+def test_bars_without_room_for_a_text_have_a_tooltip() -> None:
+    report = drill_report.leader_kill(faults=300)
+
+    root = ElementTree.fromstring(timeline_svg(report))
+
+    assert (
+        sum("kill leader → n" in (each.text or "") for each in root.iterfind(".//{*}title")) == 300
+    )
+    assert float(root.attrib["viewBox"].split()[3]) < 600
 
 
 @pytest.mark.parametrize(("least", "step"), [(0.9, 1), (1.1, 2), (3.2, 5), (32, 50), (0.05, 0.05)])

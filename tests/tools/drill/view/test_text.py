@@ -51,7 +51,7 @@ fault                 detect    elect   commit   client  outage  recover
 acked/s      548  ████▄██████████▄██████████▅██████████▆▇██████████▄██████████
 failed/s      30  ▁▁▁▁▇▁▁▁▁▁▁▁▁▁▁█▁▁▁▁▁▁▁▁▁▁▆▁▁▁▁▁▁▁▁▁▁▅▂▁▁▁▁▁▁▁▁▁▁█▁▁▁▁▁▁▁▁▁▁
 p99       223 ms  ▁▁▁▁▂▁▁▁▁▁▁▁▁▁▁▃▁▁▁▁▁▁▁▁▁▁█▁▁▁▂▁▁▁▁▁▂▁▂▁▁▁▁▁▁▁▁▁▁▃▁▁▁▁▁▁▁▁▁▁
-faults               1           2          3          4          5"""
+faults               1 kill n1   2 kill n2  3 kill n3  4 kill n1  5 kill n2"""
 
 
 def test_report_lines_of_a_pass() -> None:
@@ -59,8 +59,8 @@ def test_report_lines_of_a_pass() -> None:
 
 
 @pytest.mark.parametrize("make", REPORTS)
-def test_report_lines_fit_a_terminal(make: Callable[[], Report]) -> None:
-    assert max(map(width, report_lines(make()))) <= WIDTH
+def test_report_lines_below_the_headline_fit_a_terminal(make: Callable[[], Report]) -> None:
+    assert max(map(width, report_lines(make())[1:])) <= WIDTH
 
 
 @pytest.mark.parametrize("make", REPORTS)
@@ -81,7 +81,7 @@ def test_report_lines_have_the_same_text_in_colour(make: Callable[[], Report]) -
         (drill_report.violated, ["✗ VIOLATED", "1 lost ✗", "1 stale ✗", "linearizability ✗"]),
         (drill_report.void, ["? INCONCLUSIVE", "0 faults", "? inconclusive", "100 are needed"]),
         (drill_report.aborted, ["✗ ABORTED", "1 fault ", "step 2, wait"]),
-        (drill_report.against_etcd, ["3 nodes (etcd)", " - - - +267 ms "]),
+        (drill_report.against_etcd, ["3 nodes (etcd)", " - - - +271 ms "]),
     ],
 )
 def test_report_lines_name_the_result(make: Callable[[], Report], said: list[str]) -> None:

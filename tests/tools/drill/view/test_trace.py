@@ -37,7 +37,7 @@ def test_terminal_is_short(report: Report) -> None:
     lines = report_lines(report)
 
     assert len(lines) < 50
-    assert max(map(len, lines)) <= WIDTH
+    assert max(map(len, lines[1:])) <= WIDTH
     assert lines[-1].startswith(LOAD)
     assert not any("linearizability" in line for line in lines)
 
