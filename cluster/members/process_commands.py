@@ -283,10 +283,8 @@ class ProcessCommands:
         def lose_data() -> None:
             try:
                 if params.power_loss:
-                    name = process.name  # a service does not record what it has synced
-                    size = self._disks.lose_power(name) if isinstance(process, Node) else None
-                    events = self._supervisor.events
-                    events.append("node.power_lost", name, bytes=size, request=request)
+                    size, events = self._disks.lose_power(process.name), self._supervisor.events
+                    events.append("node.power_lost", process.name, bytes=size, request=request)
                 if disks is not None:
                     disks.lose(process.name)
             except ClusterError as error:

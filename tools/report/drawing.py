@@ -180,39 +180,40 @@ def latency_scale(
 
 def lane(pen: Pen, y: float, row: Lane) -> list[Markup]:
     """Return the name of a lane, its longest bars, and the texts that fit into them."""
-    parts = [pen.text(LEFT - 8, y + LANE / 2 + 4, row.name[:NAME_MAX], "end")]
-    labels = LABELS_MAX
-    for bar in _longest(row.bars):
+    bars, texts = sorted(_longest(row.bars)), list[Markup]()
+    ink = "paper" if row.colour == "gap" else "ink"
+    for bar in bars:
         left, right = pen.ends(bar)
-        parts.append(_bar(pen, y, bar, row.colour))
-        if bar.text and labels and right - left > LETTER * len(bar.text):
-            labels -= 1
+        if bar.text and len(texts) < LABELS_MAX and right - left > LETTER * len(bar.text):
             middle = round((left + right) / 2, 1)
-            parts.append(pen.text(middle, y + LANE / 2 + 4, bar.text, "middle", "ink"))
-    return parts
+            texts.append(pen.text(middle, y + LANE / 2 + 4, bar.text, "middle", ink))
+    return [_name(pen, y, row), *(_bar(pen, y, bar, row.colour) for bar in bars), *texts]
 
 
 def stacked_lane(pen: Pen, row: Lane) -> tuple[list[Markup], int]:
     """Return a lane at the top of a drawing in which the bars have their texts, and its height.
 
-    A text that does not fit into its bar stands beside it. Bars take the first row that has room
-    for both. If no row has, the bar is drawn in a last row, and its text is only a tooltip.
+    A text that does not fit into its bar stands beside it. In their order, the bars take the first
+    row that has room for both. The rest share a last row, and have their texts only as tooltips.
     """
-    parts = [pen.text(LEFT - 8, LANE / 2 + 4, row.name[:NAME_MAX], "end")]
-    taken: list[float] = []
-    """For each row, the place up to which it is filled."""
-    rows = 1
+    parts, rows = [_name(pen, 0, row)], 1
+    taken: list[list[tuple[float, float]]] = [[] for _ in range(STACK_MAX)]
     for bar in _longest(row.bars):
         left, right = pen.ends(bar)
         x, text = _label(pen, left, right, bar.text)
-        free = (place for place, until in enumerate(taken) if until <= min(left, x))
-        place = next(free, len(taken))
+        low, high = min(left, x), max(right, x + LETTER * len(text)) + SPACE
+        is_free = [all(high <= a or b <= low for a, b in spans) for spans in taken]
+        place = [*is_free, True].index(True)
         parts.append(_bar(pen, place * LANE, bar, row.colour))
         if place < STACK_MAX:
-            taken[place : place + 1] = [max(right, x + LETTER * len(text)) + SPACE]
+            taken[place].append((low, high))
             parts.append(pen.text(x, place * LANE + LANE / 2 + 4, text, ink="ink"))
         rows = max(rows, place + 1)
     return parts, rows * LANE
+
+
+def _name(pen: Pen, y: float, row: Lane) -> Markup:
+    return pen.text(LEFT - 8, y + LANE / 2 + 4, row.name[:NAME_MAX], "end")
 
 
 def _label(pen: Pen, left: float, right: float, text: str) -> tuple[float, str]:
@@ -228,7 +229,9 @@ def _label(pen: Pen, left: float, right: float, text: str) -> tuple[float, str]:
 
 
 def _longest(bars: Sequence[Bar]) -> list[Bar]:
-    return sorted(sorted(bars, key=lambda bar: -bar.length_ms)[:BARS_MAX])
+    """Return the longest bars, in their given order."""
+    places = sorted(range(len(bars)), key=lambda place: -bars[place].length_ms)[:BARS_MAX]
+    return [bars[place] for place in sorted(places)]
 
 
 def _bar(pen: Pen, y: float, bar: Bar, colour: str) -> Markup:

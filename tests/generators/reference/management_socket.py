@@ -134,7 +134,7 @@ EVENTS: Mapping[str, str] = {
     "node.late": "the node's process stalled for `seconds`",
     "node.disk_lost": "its data was moved to the directory `set_aside`",
     "node.power_lost": (
-        "`bytes` of unsynced data were discarded; `null` = the process had not recorded what it"
+        "`bytes` of unsynced data were discarded; `null` = the node had not recorded what it"
         " synced, so its files are unchanged"
     ),
     "member.added, member.promoted, member.removed": "membership changes",

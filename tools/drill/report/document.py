@@ -311,14 +311,14 @@ class DrillFinding(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class PowerLoss(msgspec.Struct, frozen=True, kw_only=True):
-    """The data that a power loss dropped on one node or service."""
+    """The data that a power loss dropped on one node."""
 
     injection: int | None
     """The number of the fault; None = it was not a step of the drill."""
     node: str
-    """The node or service."""
+    """The name of the node."""
     dropped_bytes: int | None
-    """The unsynced bytes that were removed from its write-ahead log. None = the process had not
+    """The unsynced bytes that were removed from its write-ahead log. None = the node had not
     recorded what it synced, so its files are unchanged."""
 
 

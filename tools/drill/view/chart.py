@@ -22,7 +22,15 @@ from markupsafe import Markup
 
 from conclave.tools.drill.report.document import FAILOVER, Report, Window
 from conclave.tools.drill.view.service_summary import SPANS
-from conclave.tools.drill.view.story import Fault, Stretch, course, faults, leaderships, moment
+from conclave.tools.drill.view.story import (
+    Fault,
+    Stretch,
+    course,
+    faults,
+    leaderships,
+    marks,
+    moment,
+)
 from conclave.tools.report.drawing import (
     AXIS,
     COLOURS,
@@ -86,14 +94,16 @@ def service_lanes(report: Report) -> list[Lane]:
 
 
 def service_strips(report: Report, cells: int) -> list[tuple[str, str]]:
-    """Return the rows of `service_lanes` as names and characters."""
+    """Return the rows of `service_lanes` as names and characters, below the faults' texts."""
     cell_ms = max(report.duration_ms, 1.0) / cells
 
     def strip(bars: Sequence[Bar]) -> str:
         spans = [(b.began_ms // cell_ms, (b.began_ms + b.length_ms) // cell_ms) for b in bars]
         return "".join("█" if any(a <= n <= b for a, b in spans) else "·" for n in range(cells))
 
-    return [(short(row.name, NAME_MAX), strip(row.bars)) for row in service_lanes(report)]
+    rows = [(short(row.name, NAME_MAX), strip(row.bars)) for row in service_lanes(report)]
+    names = marks(report, cells)
+    return [("", names), *rows] if rows and names else rows
 
 
 def timeline_svg(report: Report, colours: Colours = COLOURS, width: int = WIDTH) -> Markup:
@@ -186,6 +196,9 @@ def _timed(began_ms: float, length_ms: float, *replicas: str) -> Bar:
 
 
 def _gap_text(report: Report, gap: Window) -> str:
+    """Only the outages of the client that fails over have a budget."""
+    if gap.client != FAILOVER:
+        return ""
     return format_measured(gap.length_ms) + ("" if report.is_judged(gap) else ", not judged")
 
 
@@ -194,7 +207,10 @@ def _marks(report: Report) -> list[float]:
 
 
 def _fault_lane(report: Report) -> Lane:
-    numbered = enumerate(faults(report), 1)
+    """The faults of findings come first, so that they have a text even among many."""
+    named = {each.injection for each in report.findings}
+    numbered = list(enumerate(faults(report), 1))
+    numbered.sort(key=lambda row: row[1].injection.number not in named)
     return Lane("faults", "fault", [_fault_bar(report, place, fault) for place, fault in numbered])
 
 

@@ -137,8 +137,8 @@ def _service_claim(report: Report, service: ServiceResult) -> Claim:
     if service.writes and (service.writes.lost or service.writes.doubled):
         return Claim(VIOLATED, "it lost or duplicated writes")
     limits = [line for line in report.budget if line.name.startswith(f"{service.name}.")]
-    if line := next((each for each in limits if each.exceeded), None):
-        return Claim(OVER_BUDGET, line.excess)
+    if excesses := [line.excess for line in limits if line.exceeded]:
+        return Claim(OVER_BUDGET, "; ".join(excesses))
     if report.outcome != "budget" and not all(line.kept for line in limits):
         return Claim(UNDECIDED, "a metric with a limit was not measured")
     if service.outcome != "passed":

@@ -101,8 +101,10 @@ def unjudged_note(report: Report) -> Note:
 
 
 def is_without_fault(report: Report) -> bool:
-    """Return whether the longest outage is longer than that of any fault."""
-    return report.unavailable_max_ms > max((e.unavailable_ms for e in report.failovers), default=0)
+    """Return whether no fault has caused or prolonged the longest outage."""
+    gap = longest_gap(report)
+    of_faults_ms = max((each.unavailable_ms for each in report.failovers), default=0.0)
+    return gap is not None and gap.injection is None and gap.length_ms > of_faults_ms
 
 
 def slow_note(report: Report) -> str:

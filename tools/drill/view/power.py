@@ -23,7 +23,7 @@ def power_blocks(report: Report) -> list[Block]:
     }
     rows = [
         Row((faults.get(each.injection, NONE), each.node, _amount(each)), each.dropped_bytes or 0)
-        for each in losses
+        for each in sorted(losses, key=lambda each: (each.injection or 0, each.node))
     ]
     columns = [Column("fault"), Column("node"), Column("dropped", number=True)]
     is_plain = all(each.dropped_bytes == 0 for each in losses)

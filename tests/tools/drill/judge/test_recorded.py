@@ -43,6 +43,9 @@ def test_weakness_is_found_unless_it_is_mended(name: str) -> None:
 
     assert found.found is CASES[name].found, found
     assert bool(found.needs) == (found.found is None)
+    if found.found and found.finding.kind != "duplicated":  # that fault comes from the checks
+        labels = {each.number: each.label for each in report.faults}
+        assert found.finding.text.endswith(f"{labels[found.finding.injection]})")
 
 
 @pytest.mark.parametrize("name", [name for name, case in CASES.items() if case.found])

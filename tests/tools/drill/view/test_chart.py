@@ -9,7 +9,7 @@ from xml.etree import ElementTree
 import msgspec
 import pytest
 
-from conclave.tools.drill.report.document import Report
+from conclave.tools.drill.report.document import DrillFinding, Report
 from conclave.tools.drill.view.chart import (
     lanes,
     latency_svg,
@@ -94,9 +94,13 @@ def test_bar_of_each_fault_has_its_step_and_node(faults: int) -> None:
 
 def test_bars_without_room_for_a_text_have_a_tooltip() -> None:
     report = drill_report.leader_kill(faults=300)
+    finding = DrillFinding(kind="outage", text="", injection=report.faults[149].number)
 
-    root = ElementTree.fromstring(timeline_svg(report))
+    root = ElementTree.fromstring(
+        timeline_svg(msgspec.structs.replace(report, findings=(finding,)))
+    )
 
+    assert "150 kill leader → n3" in [each.text for each in root.iterfind("{*}text")]
     assert (
         sum("kill leader → n" in (each.text or "") for each in root.iterfind(".//{*}title")) == 300
     )
