@@ -14,7 +14,7 @@ const PAUSE_MS_MAX = 15_000;
 export function keepLive(content, pauseMs, read) {
   const warning = make("p.problem", { role: "alert" });
   const element = make("div.live", {}, warning, content);
-  let [round, timer, readAt] = [0, 0, null];
+  let [round, timer, readAt, isClosed] = [0, 0, null, false];
 
   function mark(reason) {
     write(warning, reason && `${reason}.${readAt ? ` The data below is from ${clockSeconds(readAt)}.` : ""}`);
@@ -22,6 +22,7 @@ export function keepLive(content, pauseMs, read) {
   }
 
   async function refresh(isNew = false) {
+    if (isClosed) return; // a request has outlasted its view
     clearTimeout(timer);
     if (isNew) {
       readAt = null;
@@ -52,6 +53,7 @@ export function keepLive(content, pauseMs, read) {
     element,
     refresh,
     close() {
+      isClosed = true;
       round++;
       clearTimeout(timer);
       document.removeEventListener("visibilitychange", onVisible);

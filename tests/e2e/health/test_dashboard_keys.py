@@ -27,6 +27,25 @@ FILL = """(area, size) => {
     area.style.display = "none"; // the layout of so much text takes seconds
     area.value = "x".repeat(size);
 }"""
+ROUND_TRIPS = """async () => {
+    const { NOTATIONS, shown, unescaped } = await import("/keys/notation.js");
+    const { fromText } = await import("/keys/binary.js");
+    const texts = ["\\\\", "x41", "\\r\\n", "\\u00e9", "e\\u0301",
+        "\\u200d", "\\ufeff", "\\u3164", "😀"];
+    const bytes = Array.from({ length: 256 }, (_, byte) => String.fromCharCode(byte));
+    const parts = [...bytes, ...texts.map(fromText)];
+    const few = [" ", "\\xc3", ...texts.map(fromText)];
+    const pairs = (some) => some.flatMap((one) => some.map((other) => one + other));
+    const [field, area] = ["input", "textarea"].map((tag) => document.createElement(tag));
+    const typed = (control, text) => ((control.value = text), control.value);
+    const isKept = (binary, { format, parse }) =>
+        format(binary) === null || parse(typed(area, format(binary))) === binary;
+    return [...parts, ...pairs(pairs(few)), ...pairs(bytes.slice(0, 34))].filter((binary) =>
+        unescaped(typed(field, shown(binary))) !== binary
+        || /^ | $|  |[\\0-\\x1f\\u0301\\u200d\\ufeff\\u3164]/.test(shown(binary))
+        || !Object.values(NOTATIONS).every((notation) => isKept(binary, notation)));
+}"""
+"""The byte strings that a notation changes or hides on their way through a text field."""
 ROOT = "root", "secret"
 
 
@@ -57,6 +76,13 @@ def client(cluster: LiveCluster) -> Iterator[EtcdClient]:
 def put(cluster: LiveCluster, key: bytes, value: bytes) -> None:
     with EtcdClient(cluster.endpoints) as client:
         client.put(rpc.PutRequest(key=key, value=value))
+
+
+def fill(client: EtcdClient, names: list[bytes]) -> None:
+    """Write keys with their names as values."""
+    for first in range(0, len(names), 125):
+        puts = (rpc.PutRequest(key=name, value=name) for name in names[first : first + 125])
+        client.txn(rpc.TxnRequest(success=[rpc.RequestOp(request_put=each) for each in puts]))
 
 
 def stored(client: EtcdClient, key: bytes) -> list[tuple[bytes, int]]:
@@ -133,13 +159,175 @@ def test_new_name_gets_an_editor(page: Page, client: EtcdClient) -> None:
     assert stored(client, "fresh/<b>ключ".encode()) == [(b"first", 0)]
 
 
+def test_typed_name_of_a_listed_key_opens_and_writes_that_key(
+    page: Page, cluster: LiveCluster, client: EtcdClient
+) -> None:
+    cluster.home.done("bench", "put", "--total", "250", "-c", cluster.name)
+    benched = rpc.RangeRequest(key=b"bench/", range_end=b"bench0")
+    before = [each.key for each in client.range(benched).kvs]
+    tree = page.locator("#tree")
+    page.get_by_role("link", name="Keys").click()
+    page.get_by_label("Allow changes").check()
+    page.locator("summary", has_text="bench/").click(position={"x": 20, "y": 8})
+    first, second = (tree.locator("details .plain").nth(at).inner_text() for at in (0, 1))
+
+    for key, name in zip(before, (first, f"bench/{second}"), strict=False):
+        enter(page, name)
+        expect(page.locator("#key h3")).to_contain_text(name)
+        page.get_by_label("New value").fill("")
+        page.get_by_label("Notation").select_option("Hex")
+        page.get_by_label("New value").fill("00 ff0d")
+        button(page, "Write").click()
+        expect(page.get_by_label("Value", exact=True)).to_contain_text("00 ff 0d")
+        assert stored(client, key) == [(b"\0\xff\r", 0)]
+
+    assert r"\x00" in first
+    assert [each.key for each in client.range(benched).kvs] == before
+    enter(page, r"bench/\x0")
+    expect(page.locator("main")).to_contain_text("A backslash begins an escape")
+    client.delete_range(rpc.DeleteRangeRequest(key=b"bench/", range_end=b"bench0"))
+
+
+def test_notations_keep_all_bytes(page: Page) -> None:
+    assert page.evaluate(ROUND_TRIPS) == []
+
+
+def test_editor_changes_only_the_bytes_that_are_typed(page: Page, client: EtcdClient) -> None:
+    key, value = b"odd\\x41  b\n/", b"one\r\n\\two\xff"
+    client.put(rpc.PutRequest(key=key, value=value))
+    area, notation = page.get_by_label("New value"), page.get_by_label("Notation")
+    enter(page, r"odd\\x41 \x20b\x0a\x2f")
+    page.get_by_label("Allow changes").check()
+    expect(area).to_have_value("one\\x0d\n\\\\two\\xff")
+
+    notation.select_option("Text")
+    expect(page.locator("#key")).to_contain_text("bytes that a text field would change")
+    expect(notation).to_have_value("Escaped")
+    area.press("Control+End")
+    area.press_sequentially(r"\x0")
+    button(page, "Write").click()
+    expect(page.locator("#key")).to_contain_text("A backslash begins an escape")
+    area.press("End")
+    area.press("1")
+    button(page, "Write").click()
+
+    expect(page.locator("#key")).to_contain_text("version 2")
+    assert stored(client, key) == [(value + b"\1", 0)]
+
+
+def test_pages_reach_each_key_of_a_folder_and_of_a_search(page: Page, client: EtcdClient) -> None:
+    fill(client, [b"paged/%04d" % number for number in range(2_150)])
+    tree = page.locator("#tree")
+    names = tree.locator(".plain")
+    enter(page, "paged/")
+
+    button(tree, "Next page").click()
+    expect(names.first).to_have_text("0100")
+    expect(names.first).to_be_in_viewport()
+    tree.get_by_label("Skip to a name").fill("2")
+    page.keyboard.press("Enter")
+    expect(names.first).to_have_text("2000")
+    button(tree, "Next").click()
+    expect(names).to_have_text([str(number) for number in range(2_100, 2_150)])
+    expect(button(tree, "Next")).to_be_disabled()
+    button(tree, "Previous").click()
+    expect(names.first).to_have_text("2000")
+
+    page.get_by_role("searchbox", name="A key").fill("/2")
+    expect(names.first).to_have_text("paged/2000")
+    button(tree, "Next").click()
+    expect(names.last).to_have_text("paged/2149")
+    expect(names).to_have_count(50)
+    client.delete_range(rpc.DeleteRangeRequest(key=b"paged/", range_end=b"paged0"))
+
+
+def test_name_is_looked_up_below_the_prefix(page: Page, client: EtcdClient) -> None:
+    fill(client, [b"json", b"top", b"app/json", b"app/sub/", b"app/sub/leaf", b"beside/key"])
+    title = page.locator("#key h3")
+
+    for typed, opened in (
+        (["app/", "json"], "app/json"),
+        (["top"], "app/top"),
+        (["app/json"], "app/json"),
+        (["beside/key"], "beside/key"),
+        (["sub/"], "app/sub/"),
+        (["leaf"], "app/sub/leaf"),
+        (["", "json"], "json"),
+    ):
+        for text in typed:
+            enter(page, text)
+        expect(title).to_have_text(opened)
+
+    enter(page, "app/")
+    page.keyboard.type("json\n")
+    expect(title).to_have_text("app/json")
+
+
+def test_draft_is_discarded_only_after_a_question(page: Page, client: EtcdClient) -> None:
+    fill(client, [b"draft/a", b"draft/b"])
+    area, question = page.get_by_label("New value"), page.get_by_role("dialog")
+    enter(page, "draft/")
+    button(page, "a").click()
+    page.get_by_label("Allow changes").check()
+    area.fill("unwritten")
+
+    for leave in (
+        button(page, "b").click,
+        lambda: enter(page, "b"),
+        page.get_by_role("link", name="Drills").click,
+        page.go_back,
+    ):
+        leave()
+        expect(question).to_contain_text("Your changes to draft/a are not written.")
+        button(question, "Cancel").click()
+        expect(page).to_have_url(re.compile("#/keys$"))
+    page.once("dialog", lambda asked: asked.dismiss())
+    with page.expect_event("dialog") as reloading:
+        page.evaluate("setTimeout(() => location.reload())")
+    assert reloading.value.type == "beforeunload"
+
+    enter(page, "a")
+    enter(page, "elsewhere/")
+    client.put(rpc.PutRequest(key=b"draft/a", value=b"theirs"))
+    expect(page.locator("#key")).to_contain_text("The key was changed at revision")
+    client.delete_range(rpc.DeleteRangeRequest(key=b"draft/a"))
+    expect(page.locator("#key")).to_contain_text("The key was deleted")
+    button(page, "Load the new value").click()
+    button(question, "Cancel").click()
+    expect(area).to_have_value("unwritten")
+
+    enter(page, "draft/b")
+    button(question, "Discard").click()
+    expect(area).to_have_value("draft/b")
+    area.fill("written")
+    button(page, "Write").click()
+    expect(page.get_by_label("Value", exact=True)).to_have_text("written")
+    page.get_by_role("link", name="Drills").click()
+    expect(page.locator("#run")).to_be_visible()
+
+
+def test_reload_shows_a_view_after_any_fragment(page: Page) -> None:
+    page.get_by_role("link", name="Keys").click()
+    expect(page.locator("#tree")).to_be_visible()
+    page.get_by_role("link", name="Skip to content").press("Enter")
+    expect(page.locator("#view")).to_be_focused()
+    expect(page).to_have_url(re.compile("#/keys$"))
+    page.reload()
+    expect(page.locator("#tree")).to_be_visible()
+
+    for fragment in ("#view", "#/nowhere", "#token="):
+        page.evaluate("(fragment) => history.replaceState(null, '', fragment)", fragment)
+        page.reload()
+        expect(page.locator("table.nodes")).to_be_visible()
+
+
 def test_deletion_asks_and_is_undone(page: Page, cluster: LiveCluster, client: EtcdClient) -> None:
     key, lease = b"gone \xff", client.lease_grant(600)
     client.put(rpc.PutRequest(key=key, value=b"\0kept", lease=lease))
     enter(page, "gone")
     page.get_by_label("Allow changes").check()
     button(page.locator("#tree"), r"gone \xff").click()
-    expect(page.locator("#key")).to_contain_text("This value is binary")
+    expect(page.get_by_label("New value")).to_have_value(r"\x00kept")
     button(page, "Delete").click()
     button(page, "Cancel").click()
     assert stored(client, key)
@@ -179,12 +367,10 @@ def test_deletion_spares_a_value_that_changed_during_the_question(
 @pytest.mark.long
 def test_one_of_many_keys_is_in_view_and_found_by_a_part(page: Page, client: EtcdClient) -> None:
     names = [b"many/key-%05d" % number for number in range(MANY)]
-    for first in range(0, MANY, 125):
-        puts = (rpc.PutRequest(key=name, value=name) for name in names[first : first + 125])
-        client.txn(rpc.TxnRequest(success=[rpc.RequestOp(request_put=each) for each in puts]))
+    fill(client, names)
     value, tree = page.get_by_label("Value", exact=True), page.locator("#tree")
     enter(page, "many/")
-    expect(tree).to_contain_text(re.compile(r"The first 100 entries are shown.* 20.000 keys"))
+    expect(tree).to_contain_text(re.compile(r"20.000 keys"))
 
     for width, number in ((1280, 49), (390, 99)):
         page.set_viewport_size({"width": width, "height": 600})

@@ -3,7 +3,7 @@
 import { make, write } from "../dom.js";
 import { clock, count } from "../format.js";
 import { reasonOf } from "../session.js";
-import { excerpt, shortName } from "./binary.js";
+import { excerpt, shortName } from "./notation.js";
 
 const CHANGES_MAX = 500;
 

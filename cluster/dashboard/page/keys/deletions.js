@@ -4,7 +4,8 @@ import { confirm } from "../dialog.js";
 import { make, write } from "../dom.js";
 import { bytes, count } from "../format.js";
 import { reasonOf } from "../session.js";
-import { shortName, toBase64 } from "./binary.js";
+import { toBase64 } from "./binary.js";
+import { shortName } from "./notation.js";
 
 const KEPT = 20;
 // The field of the restore's report that counts the key → why it was not restored.

@@ -9,6 +9,7 @@ const SEARCH_BATCH = 5000;
 const RESUME_MS = 500;
 const UNAVAILABLE = 14; // a gRPC status
 const BAD_REQUEST = 400; // also the HTTP status of a read at a compacted revision
+const FORBIDDEN = 403;
 const NOT_SERVING = 503;
 
 export class Keyspace {
@@ -29,48 +30,63 @@ export class Keyspace {
   }
 
   async #names(start, prefix, limit) {
-    const answer = await this.#ask("kv/range", { key: toBase64(start), range_end: toBase64(endOf(prefix)), limit: `${limit}`, keys_only: true });
+    const answer = await this.#ask("kv/range", { key: toBase64(start || "\0"), range_end: toBase64(endOf(prefix)), limit: `${limit}`, keys_only: true });
     return { keys: (answer.kvs ?? []).map((record) => fromBase64(record.key)), more: answer.more, count: Number(answer.count ?? 0) };
   }
 
-  // At most `limit` keys and folders directly below a prefix: [{ path, folder }]. A folder's path ends in
-  // "/" and stands for all keys that begin with it. Folders are skipped, so that one with a million keys
-  // costs no more. `total` counts all keys with the prefix.
-  async list(prefix, limit, isWanted) {
+  // Whether a key exists, or any key with a prefix. Keys that the user may not read do not count.
+  async has(key, isPrefix = false) {
+    try {
+      const { count } = await this.#ask("kv/range", { key: toBase64(key), range_end: toBase64(isPrefix ? endOf(key) : ""), count_only: true });
+      return Number(count ?? 0) > 0;
+    } catch (error) {
+      if (error.status === FORBIDDEN) return false;
+      throw error;
+    }
+  }
+
+  // At most `limit` keys and folders directly below a prefix, from the key `start` on: [{ path, folder }]. A
+  // folder's path ends in "/" and stands for all keys that begin with it. Folders are skipped, so that one
+  // with a million keys costs no more. `total` counts the keys from `start` on. The following page starts at
+  // `next`; null = there is none.
+  async list(prefix, start, limit, isWanted) {
     const found = [];
-    let [start, total] = [prefix || "\0", null];
+    let total = null;
     for (;;) {
       const { keys, more, count } = await this.#names(start, prefix, BATCH);
       total ??= count;
       for (const key of keys) {
         if (key < start) continue;  // in a folder that was listed
-        if (found.length === limit) return { found, more: true, total };
+        if (found.length === limit) return { found, next: start, total };
         const slash = key.indexOf("/", prefix.length);
         const folder = slash >= 0;
         const path = folder ? key.slice(0, slash + 1) : key;
         found.push({ path, folder });
         start = folder ? endOf(path) : `${key}\0`;
       }
-      if (!more || !isWanted()) return { found, more: false, total };
+      if (!more || !isWanted()) return { found, next: null, total };
     }
   }
 
-  // The first `limit` keys with a prefix whose names contain `part`. etcd cannot search, so this reads the
-  // names of up to `searchedMax` keys.
-  async search(prefix, part, limit, searchedMax, isWanted) {
-    const result = { found: [], matches: 0, searched: 0, total: 0, exists: false };
-    for (let start = prefix || "\0"; result.searched < searchedMax && isWanted(); ) {
+  // At most `limit` keys with a prefix whose names contain `part`, with `start`, `total` and `next` as for
+  // `list`. etcd cannot search, so this reads the names of up to `searchedMax` keys.
+  async search(prefix, start, part, limit, searchedMax, isWanted) {
+    const found = [];
+    let [searched, total] = [0, null];
+    while (searched < searchedMax && isWanted()) {
       const { keys, more, count } = await this.#names(start, prefix, SEARCH_BATCH);
-      const matches = keys.filter((key) => key.includes(part));
-      result.found.push(...matches.slice(0, limit - result.found.length));
-      result.matches += matches.length;
-      result.exists ||= matches.includes(part);
-      result.total = result.searched + count;
-      result.searched += keys.length;
-      if (!more) break;
+      total ??= count;
+      for (const key of keys) {
+        if (key.includes(part)) {
+          if (found.length === limit) return { found, next: key, searched, total };
+          found.push(key);
+        }
+        searched++;
+      }
+      if (!more) return { found, next: null, searched, total: searched };
       start = `${keys.at(-1)}\0`;
     }
-    return result;
+    return { found, next: start, searched, total };
   }
 
   // A key now or at a revision; null = it did not exist.

@@ -4,8 +4,8 @@ import { make, write } from "../dom.js";
 import { bytes, count, leaseId } from "../format.js";
 import { keepLive } from "../live.js";
 import { reasonOf } from "../session.js";
-import { excerpt, shown } from "./binary.js";
 import { makeEditor } from "./editor.js";
+import { excerpt, shown } from "./notation.js";
 import { makeValue } from "./value.js";
 
 const READ_MS = 1000;
@@ -40,7 +40,10 @@ export function makeRecord(context, keyspace, remove, onWritten) {
     return id === "0" ? "no lease" : `lease ${leaseId(id)} with ${count(Math.max(0, await keyspace.left(id)))} s left`;
   }
 
-  function show(chosen) {
+  // Resolves to false if the user keeps the draft of another key.
+  async function show(chosen) {
+    if (chosen === key && context.draft.exists) return true;
+    if (!(await context.draft.mayDiscard())) return false;
     [key, record] = [chosen, undefined];
     write(title, shown(key));
     write(facts, "Reading …");
@@ -48,12 +51,13 @@ export function makeRecord(context, keyspace, remove, onWritten) {
     editor.begin(key);
     history.replaceChildren();
     live.refresh(true).then(reveal);
+    return true;
   }
 
   // In a narrow window the key is below the list.
   function reveal() {
     const { top } = live.element.getBoundingClientRect();
-    if (top < 0 || top > innerHeight * 0.6) live.element.closest("section").scrollIntoView();
+    if (top < 0 || top > innerHeight * 0.6) live.element.closest("section")?.scrollIntoView();
   }
 
   return { element: live.element, show, refresh: live.refresh, permit: editor.permit, close: live.close };

@@ -3,15 +3,13 @@
 
 import { make, section, write } from "../dom.js";
 import { reasonOf } from "../session.js";
-import { fromText } from "./binary.js";
 import { makeChanges } from "./changes.js";
 import { makeDeletions } from "./deletions.js";
+import { makeFinder } from "./finder.js";
 import { Keyspace } from "./keyspace.js";
 import { makeLeases } from "./leases.js";
 import { makeList } from "./list.js";
 import { makeRecord } from "./record.js";
-
-const TYPING_MS = 200;
 
 export function open(place, context) {
   const keyspace = new Keyspace(context.session);
@@ -22,31 +20,15 @@ export function open(place, context) {
   const list = makeList(keyspace, choose, changes.watch);
   const changing = make("input", { type: "checkbox", onchange: permit });
   const [allow, refusal] = [make("label", { hidden: true }, changing, " Allow changes"), make("span.note")];
-  const path = make("input", { type: "search", size: 40, placeholder: "a part of a name, a key, or a prefix/", "aria-label": "A key, a part of its name, or a prefix that ends in /", oninput: search });
-  let typing = 0;
+  const finder = makeFinder(keyspace, list, choose, allow, refusal);
 
-  function choose(key) {
-    list.select(key);
-    record.show(key);
+  async function choose(key) {
+    if (await record.show(key)) list.select(key);
   }
 
   function refresh() {
     list.refresh();
     record.refresh();
-  }
-
-  function search() {
-    clearTimeout(typing);
-    typing = setTimeout(() => list.search(fromText(path.value)), TYPING_MS);
-  }
-
-  function go(event) {
-    event.preventDefault();
-    clearTimeout(typing);
-    const typed = fromText(path.value);
-    if (!typed || typed.endsWith("/")) return list.browse(typed);
-    list.search(typed);
-    choose(typed);
   }
 
   function permit() {
@@ -59,7 +41,7 @@ export function open(place, context) {
   }
 
   place.append(
-    make("form.filter", { onsubmit: go }, path, make("button", {}, "Go"), allow, refusal),
+    finder.element,
     make("div.halves", {}, section("tree", "Keys", list.element), section("key", "Key", record.element, deletions.element)),
     section("changes", "Changes", changes.element),
     section("leases", "Leases", leases.element),
@@ -67,7 +49,6 @@ export function open(place, context) {
   const unsubscribe = context.feed.subscribe(permit);
   return () => {
     unsubscribe();
-    clearTimeout(typing);
-    for (const part of [list, record, changes, leases]) part.close();
+    for (const part of [finder, list, record, changes, leases]) part.close();
   };
 }
