@@ -1,8 +1,8 @@
 """The drills that the dashboard can run: the built-in ones, and those in the user's folder.
 
 The folder comes from `conclave dashboard`, never from the web page. `conclave drill ls` reads the
-files, again whenever one has changed. The page names a row of this list, so it cannot run anything
-else.
+files, again whenever one was added, changed or removed. The folder may appear later. The page names
+a row of this list, so it cannot run anything else.
 
 Drills run commands, and the folder may be in a place that other accounts can write to. So the
 owners are checked at each use (`open_trusted`): the folder's here, and those of the files by the
@@ -24,6 +24,8 @@ from conclave.cluster.host.ownership import open_trusted
 
 FILES_MAX: Final = 1_000
 """Files of the folder whose changes are noticed."""
+Version = tuple[int, ...]
+"""Differs after each change of a file, its owner or its mode."""
 
 
 class DrillList:
@@ -39,8 +41,10 @@ class DrillList:
         self._program = program
         self.offer(directory, folder)
         self._rows: list[dict[str, Any]] = []
-        self._listed: list[tuple[Path, int]] = []
-        """The user's files and their modification times when `_rows` was made."""
+        self._listed: dict[Path, Version] = {}
+        """The user's files when `_rows` was made."""
+        self.problem: str | None = None
+        """Why the last call of `rows` could not use the folder."""
         self._turn = asyncio.Lock()
         self._lister: asyncio.subprocess.Process | None = None
 
@@ -49,9 +53,14 @@ class DrillList:
         self._directory = Path(directory)
         self._folder = folder
 
+    @property
+    def folder(self) -> Path | None:
+        """The folder of the user's files; None = only built-in drills are offered."""
+        return self._directory / self._folder if self._folder else None
+
     async def rows(self) -> list[dict[str, Any]]:
-        """The drills, with `name` and `title`. Those of the user have a `file`, and an `error` if
-        it is no drill."""
+        """The drills, with `name`, `title`, and `own_cluster` if they start one. Those of the
+        user have a `file`, and an `error` if it is no drill."""
         if not self._program:
             return []
         async with self._turn:  # a page asks again before the program has answered
@@ -79,18 +88,21 @@ class DrillList:
         finally:
             os.close(held)
 
-    def _files(self) -> list[tuple[Path, int]]:
-        """The user's files with their times; none if the folder does not exist any more, or another
-        account owns it now."""
-        if not self._folder:
-            return []
-        folder = self._directory / self._folder
+    def _files(self) -> dict[Path, Version]:
+        """The user's files; none if the folder does not exist, or another account can change it."""
+        self.problem = None
+        if (folder := self.folder) is None:
+            return {}
         try:
             os.close(open_trusted(folder))
-            files = sorted(islice(folder.iterdir(), FILES_MAX))
-            return [(path, path.lstat().st_mtime_ns) for path in files]
-        except OSError:
-            return []
+            if not Path(self._folder).is_absolute():  # the programs find it from there
+                os.close(open_trusted(self._directory))
+            return {path: _version_of(path) for path in islice(folder.iterdir(), FILES_MAX)}
+        except FileNotFoundError:
+            return {}
+        except OSError as error:
+            self.problem = f"{error.filename or folder}: {error.strerror}"
+            return {}
 
     async def _list(self, *, own: bool) -> list[dict[str, Any]]:
         options = ["--found", "--", self._folder] if own else []
@@ -105,3 +117,12 @@ class DrillList:
         drills = json.loads(content)["drills"] if lister.returncode == 0 else []
         # Without a folder, the program also lists ./drills, which was not offered.
         return [drill for drill in drills if own or "file" not in drill]
+
+
+def _version_of(path: Path) -> Version:
+    """The version of a file, or of the target of a link; () = there is no such file."""
+    try:
+        found = path.stat()
+    except OSError:
+        return ()
+    return found.st_ino, found.st_size, found.st_mtime_ns, found.st_ctime_ns

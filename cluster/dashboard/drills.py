@@ -1,8 +1,8 @@
 """Runs drills (planned series of faults) for the dashboard's web page, and lists their reports.
 
-    GET  /drills                      {"drills", "running", "reports", "older_reports"}
+    GET  /drills                      the drills, their folder, the last run, and the reports
     POST /drills  {"name", "seed"?}   start a drill of the list, by `file` or `name`; one at a time
-    POST /drills/stop                 stop it, which undoes its faults
+    POST /drills/stop                 stop it, which undoes its faults; may be repeated
     GET  /drills/reports/RUN/FILE     report.html, report.json, …
 
 A drill runs as the same program that a user would call. Its output is kept as printed. Errors are
@@ -12,11 +12,13 @@ sent to the page and never affect the supervisor.
 from __future__ import annotations
 
 import asyncio
+import signal
 from collections import deque
 from collections.abc import Sequence
 from contextlib import suppress
+from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, Literal
 
 import msgspec
 
@@ -30,6 +32,14 @@ from conclave.transport.http1 import Request, Responder
 
 LINE_BYTES_MAX: Final = 1 << 20
 LINES_MAX: Final = 500
+STOP_S: Final = 300.0
+"""A stopped drill has this long to undo its faults and to write its report."""
+STOPPED: Final = frozenset(
+    code
+    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
+    for code in (-number, 128 + number)
+)
+"""The exit codes after a signal that asks a program to end."""
 
 
 class DrillRequest(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
@@ -37,6 +47,68 @@ class DrillRequest(msgspec.Struct, forbid_unknown_fields=True, frozen=True):
 
     name: str
     seed: int | None = None
+
+
+@dataclass
+class Run:
+    """A drill that the page has started.
+
+    running ──► finished
+       └──► stopping ──► stopped
+    """
+
+    name: str
+    own_cluster: bool
+    process: asyncio.subprocess.Process
+    state: Literal["running", "stopping", "stopped", "finished"] = "running"
+    report: str | None = None
+    """The folder of its report; None = it has left none so far."""
+    lines: deque[str] = field(default_factory=lambda: deque(maxlen=LINES_MAX))
+    lines_read: int = 0
+
+    @property
+    def is_over(self) -> bool:
+        """Whether the program has exited, and its report is known."""
+        return self.state in ("stopped", "finished")
+
+    def stop(self) -> None:
+        """Ask the drill to undo its faults. If it has to be killed, its guardian process does that.
+
+        It gets one signal only, because a second one would make it exit without a report. SIGTERM,
+        not SIGINT: a program that a script started in the background ignores SIGINT.
+        """
+        if self.state == "running" and self.process.returncode is None:
+            self.state = "stopping"
+            self._send(signal.SIGTERM)
+            asyncio.get_running_loop().call_later(STOP_S, self._send, signal.SIGKILL)
+
+    def _send(self, number: int) -> None:
+        with suppress(ProcessLookupError):
+            self.process.send_signal(number)
+
+    async def read_output(self) -> None:
+        """Keep the last lines, until the output ends."""
+        assert self.process.stdout is not None
+        while True:
+            try:
+                line = await self.process.stdout.readline()
+            except ValueError:  # longer than any line of a drill
+                line = b"(a part of a line of more than 1 MiB is left out)"
+            if not line:
+                return
+            self.lines.append(line.decode(errors="replace").rstrip())
+            self.lines_read += 1
+
+    def document(self) -> dict[str, Any]:
+        """The run for the page."""
+        return {
+            "name": self.name,
+            "own_cluster": self.own_cluster,
+            "state": self.state,
+            "report": self.report,
+            "lines": list(self.lines),
+            "earlier_lines": self.lines_read - len(self.lines),
+        }
 
 
 class Drills:
@@ -62,11 +134,7 @@ class Drills:
         self._root = root
         self._reports = Reports(root)
         self._beginning = asyncio.Lock()
-        self._name = ""
-        self._lines: deque[str] = deque(maxlen=LINES_MAX)
-        self._lines_read = 0
-        self._process: asyncio.subprocess.Process | None = None
-        self._exit_code: int | None = None
+        self._run: Run | None = None
         self._tasks: set[asyncio.Task[None]] = set()
 
     def handle(self, request: Request, response: Responder) -> None:
@@ -79,13 +147,8 @@ class Drills:
         self.list.close()
 
     def _stop_drill(self) -> None:
-        """Stop the running drill, which undoes its faults. If it cannot, its guardian process does.
-
-        SIGTERM, not SIGINT: a program that a script started in the background ignores SIGINT.
-        """
-        if self._process is not None:
-            with suppress(ProcessLookupError):
-                self._process.terminate()
+        if self._run is not None:
+            self._run.stop()
 
     async def _answer(self, request: Request, response: Responder) -> None:
         try:
@@ -110,18 +173,17 @@ class Drills:
 
     async def _document(self) -> dict[str, Any]:
         drills = await self.list.rows()
-        running = None
-        if self._name:
-            running = {
-                "name": self._name,
-                "lines": list(self._lines),
-                "earlier_lines": self._lines_read - len(self._lines),
-                "exit_code": self._exit_code,
-                "over": self._process is None,
-            }
+        running = self._run.document() if self._run else None
         reports = await asyncio.to_thread(self._reports.newest)
-        older = self._reports.older
-        return {"drills": drills, "running": running, "reports": reports, "older_reports": older}
+        return {
+            "cluster": self._boundary.cluster,
+            "drills": drills,
+            "folder": str(self.list.folder) if self.list.folder else None,
+            "folder_problem": self.list.problem,
+            "running": running,
+            "reports": reports,
+            "older_reports": self._reports.older,
+        }
 
     async def _start_drill(self, body: bytes) -> None:
         """Start a drill.
@@ -134,10 +196,12 @@ class Drills:
         drills = {drill.get("file", drill["name"]): drill for drill in await self.list.rows()}
         if wanted.name not in drills:
             raise BadRequest(f"drill {wanted.name!r} not found", hint=command("drill.ls"))
-        if mistake := drills[wanted.name].get("error"):
+        drill = drills[wanted.name]
+        if mistake := drill.get("error"):
             raise BadRequest(mistake, hint=command("drill.ls"))
         seed = [] if wanted.seed is None else ["--seed", str(wanted.seed)]
-        found = ["--found"] if "file" in drills[wanted.name] else []
+        found = ["--found"] if "file" in drill else []
+        own = ["--own"] if drill.get("own_cluster") else []  # as the page has announced
         options = [
             "--cluster",
             self._boundary.cluster,
@@ -145,12 +209,14 @@ class Drills:
             str(self._root),
             *seed,
             *found,
+            *own,
         ]
         async with self._beginning:
-            if self._process is not None:
-                raise Conflict(f"drill {self._name} is still running")
+            if self._run is not None and not self._run.is_over:
+                raise Conflict(f"drill {self._run.name} is still running")
+            earlier = self._reports.runs()
             with self.list.directory() as directory:
-                self._process = await asyncio.create_subprocess_exec(
+                process = await asyncio.create_subprocess_exec(
                     *[*self._program, "drill", "run", *options, "--", wanted.name],
                     stdin=asyncio.subprocess.DEVNULL,
                     stdout=asyncio.subprocess.PIPE,
@@ -159,24 +225,19 @@ class Drills:
                     env={**backup_credentials.inheritable(), "NO_COLOR": "1"},
                     limit=LINE_BYTES_MAX,
                 )
-        self._name, self._exit_code = wanted.name, None
-        self._lines.clear()
-        self._lines_read = 0
-        self._spawn(self._read_output(self._process))
+            self._run = Run(wanted.name, bool(own), process)
+            self._spawn(self._follow(self._run, drill["name"], earlier))
 
-    async def _read_output(self, process: asyncio.subprocess.Process) -> None:
-        assert process.stdout is not None
-        while True:
-            try:
-                line = await process.stdout.readline()
-            except ValueError:  # longer than any line of a drill
-                line = b"(a part of a line of more than 1 MiB is left out)"
-            if not line:
-                break
-            self._lines.append(line.decode(errors="replace").rstrip())
-            self._lines_read += 1
-        self._exit_code = await process.wait()
-        self._process = None
+    async def _follow(self, run: Run, name: str, earlier: set[str]) -> None:
+        """Wait for the end of a run. Its report has the drill's name, and is not an earlier one."""
+        await run.read_output()
+        code = await run.process.wait()
+        try:
+            reports = await asyncio.to_thread(self._reports.newest)
+            new = (row for row in reports if row["run"] not in earlier and row["name"] == name)
+            run.report = next((row["run"] for row in new), None)
+        finally:
+            run.state = "stopped" if run.state == "stopping" or code in STOPPED else "finished"
 
     def _spawn(self, work: Any) -> None:
         task: asyncio.Task[None] = asyncio.create_task(work)

@@ -47,6 +47,10 @@ class Reports:
         self._summaries = {run: self._summaries[run] for run in shown if run in self._summaries}
         return list(self._summaries.values())
 
+    def runs(self) -> set[str]:
+        """The names of all runs, also of those that have no report yet."""
+        return {path.name for path in self._root.glob("*")}
+
     def read(self, path: str) -> tuple[str, bytes]:
         """The type and content of a file, by `RUN/FILE`.
 
@@ -69,7 +73,8 @@ class Reports:
 def summarise(report: dict[str, Any]) -> dict[str, Any]:
     """The row of a report. `unavailable_max_ms` is the longest outage of clients, as the budget
     has judged it (None = there was no write). Older reports have only that of each fault.
-    `services` has the longest outage of each service with a probe. `reason` is the headline."""
+    `services` has the longest outage of each service with a probe. `reason` is the headline.
+    `cluster` is the name of the cluster that the drill ran on, if the report has it."""
     writes = any(
         each["kind"] == "write" for key in ("load", "windows") for each in report.get(key, ())
     )
@@ -78,6 +83,7 @@ def summarise(report: dict[str, Any]) -> dict[str, Any]:
     warnings = report.get("warnings", ())
     return {
         **{key: report.get(key) for key in COPIED},
+        "cluster": (report.get("before") or {}).get("name"),
         "reason": _shortened(next(iter(report.get("reasons", ())), "")),
         "warnings": [_shortened(text) for text in warnings[:WARNINGS_MAX]],
         "more_warnings": len(warnings[WARNINGS_MAX:]),

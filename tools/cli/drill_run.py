@@ -179,7 +179,7 @@ def cluster_for(session: Session, drill: Drill, options: Mapping[str, Any]) -> C
     Raises:
         Failure: the drill lacks consent for its steps, and needs a service of the running cluster.
     """
-    from conclave.tools.scenario.run.consent import Consent
+    from conclave.tools.scenario.run.consent import Consent, brings_services
 
     running = None if options["own"] else running_cluster(session)
     if not running or drill.cluster:
@@ -187,9 +187,7 @@ def cluster_for(session: Session, drill: Drill, options: Mapping[str, Any]) -> C
     if not (lack := Consent.of(options).on(running.status()).lack_for(drill)):
         return running
     name, hint = printable(drill.name), f"to run it on {running.name!r}, add {lack.options}"
-    if options["services"] or not (
-        drill.kubernetes or all(s.added for s in drill.services.values())
-    ):
+    if options["services"] or not brings_services(drill):
         text = f"{name} {lack.deed}, and needs a service of the running cluster"
         raise Failure(text, code=Exit.USAGE, hint=hint)
     session.note(

@@ -30,6 +30,23 @@ else:
     print("runs", flush=True)
     time.sleep(60)
 """
+SLOW_TO_STOP = """
+import json, os, pathlib, signal, sys, time
+if sys.argv[1:3] == ["drill", "ls"]:
+    print(json.dumps({"drills": [{"name": "x"}]}))
+    sys.exit()
+signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
+print("runs", flush=True)
+signal.sigwait([signal.SIGTERM])
+signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGTERM])
+print("undoes", flush=True)
+while not os.path.exists("undone"):
+    time.sleep(0.01)
+os.mkdir("1-x")
+pathlib.Path("1-x/report.json").write_text('{"name": "x"}')
+sys.exit(143)
+"""
+"""A second signal ends it without a report."""
 Ask = Callable[..., Awaitable[tuple[int, Any]]]
 """Verb, path, body."""
 
@@ -88,7 +105,7 @@ def test_drill_is_stopped_also_where_sigint_is_ignored(tmp_path: Path) -> None:
     async def scenario(ask: Ask) -> None:
         await ask("POST", "/drills", {"name": "x"})
         await ask("POST", "/drills/stop")
-        while not (await ask("GET", "/drills"))[1]["running"]["over"]:
+        while (await ask("GET", "/drills"))[1]["running"]["state"] != "stopped":
             await asyncio.sleep(0.01)
 
     before = signal.signal(signal.SIGINT, signal.SIG_IGN)
@@ -96,6 +113,53 @@ def test_drill_is_stopped_also_where_sigint_is_ignored(tmp_path: Path) -> None:
         run(tmp_path, scenario, program=(sys.executable, "-c", PROGRAM))
     finally:
         signal.signal(signal.SIGINT, before)
+
+
+def test_second_stop_lets_the_drill_write_its_report(tmp_path: Path) -> None:
+    (tmp_path / "2-x").mkdir()
+    (tmp_path / "2-x" / "report.json").write_text('{"name": "x"}')
+
+    async def scenario(ask: Ask) -> None:
+        async def running(method: str = "GET", path: str = "/drills") -> dict[str, Any]:
+            found: dict[str, Any] = (await ask(method, path))[1]["running"]
+            return found
+
+        await ask("POST", "/drills", {"name": "x"})
+        for line in ("runs", "undoes"):
+            while line not in (await running())["lines"]:
+                await asyncio.sleep(0.01)
+            assert (await running("POST", "/drills/stop"))["state"] == "stopping"
+        assert (await ask("POST", "/drills", {"name": "x"}))[0] == 409
+        (tmp_path / "undone").touch()
+        while (ended := await running())["state"] == "stopping":
+            await asyncio.sleep(0.01)
+
+        assert (ended["state"], ended["report"]) == ("stopped", "1-x")
+
+    run(tmp_path, scenario, program=(sys.executable, "-c", SLOW_TO_STOP))
+
+
+def test_list_follows_the_folder_and_the_targets_of_its_links(tmp_path: Path) -> None:
+    folder, target = tmp_path / "drills", tmp_path / "target.yaml"
+
+    async def scenario(ask: Ask) -> None:
+        async def own() -> list[tuple[str, bool]]:
+            rows = (await ask("GET", "/drills"))[1]["drills"]
+            return [(row["name"], row.get("own_cluster", False)) for row in rows if "file" in row]
+
+        assert await own() == []
+        folder.mkdir()
+        target.write_text("name: first\nsteps: heal")
+        (folder / "link.yaml").symlink_to(target)
+        assert await own() == [("first", False)]
+        target.write_text("name: second\nsteps: compact")  # which the running cluster is spared
+        assert await own() == [("second", True)]
+
+        folder.chmod(0o777)
+        assert await own() == []
+        assert "world-writable" in (await ask("GET", "/drills"))[1]["folder_problem"]
+
+    run(tmp_path, scenario, "drills")
 
 
 def test_list_under_way_ends_with_the_cluster(tmp_path: Path) -> None:

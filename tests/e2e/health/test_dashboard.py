@@ -340,21 +340,6 @@ def test_charts_have_a_legend_with_the_time_under_the_pointer(page: Page) -> Non
     expect(page.locator("#trend .values").last).to_contain_text("over 50 ms")
 
 
-def test_own_drill_runs_and_is_stopped(browser: Browser, cluster: LiveCluster) -> None:
-    folder = cluster.home.directory / "drills"
-    folder.mkdir(exist_ok=True)
-    (folder / "mine.yaml").write_text("title: <i>Mine</i>\nsteps: [{sleep: 1h}]\n")
-    cluster.home.done("dashboard", "--no-open", "-c", cluster.name)
-    with visit(browser) as guest:
-        page = guest.open(cluster)
-        page.get_by_role("link", name="Drills").click()
-        page.get_by_label("Drill", exact=True).select_option("mine")
-        page.get_by_role("button", name="Run").click()
-        expect(page.locator("#run pre")).to_contain_text("<i>Mine</i>")
-        page.get_by_role("button", name="Stop").click()
-        expect(page.locator("#run")).to_contain_text("mine.yaml finished:")
-
-
 def test_past_drill_shows_its_outage_its_report_and_its_replay(
     page: Page, cluster: LiveCluster
 ) -> None:

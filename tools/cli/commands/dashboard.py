@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import os
 import sys
+from contextlib import suppress
 from pathlib import Path
 
 import click
 
 from conclave.cluster.directories.known_clusters import describe
-from conclave.cluster.host.ownership import Untrusted, open_new, open_trusted
+from conclave.cluster.host.ownership import open_new, open_trusted
 from conclave.tools.cli.framework.chosen_cluster import connect
 from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.session import Session, pass_session
@@ -29,8 +30,8 @@ FOLDER = Path("drills")
     "--drills",
     type=PathType(exists=True, file_okay=False, path_type=Path),
     metavar="DIRECTORY",
-    help="Directory of drill files (YAML) that the dashboard can run.  [default: ./drills if it "
-    "exists]",
+    help="Directory of drill files (YAML) that the dashboard can run.  [default: ./drills, also if "
+    "it is created later]",
 )
 @click.option("--close", is_flag=True, help="Stop serving the dashboard.")
 @pass_session
@@ -43,15 +44,8 @@ def dashboard_command(
     again after the cluster restarts.
     """
     client = connect(session)
-    offered = None if close else drills or (FOLDER if FOLDER.is_dir() else None)
-    if offered is not None:
-        try:
-            os.close(open_trusted(offered))
-        except Untrusted as error:  # drills can run commands
-            session.note(f"ignoring the drills in {offered}: {error.strerror}")
-            offered = None
-    directory = os.getcwd() if offered else ""
-    answer = client.dashboard(port, close, directory, drills=str(offered) if offered else "")
+    directory, offered = ("", "") if close else offer(session, drills or FOLDER)
+    answer = client.dashboard(port, close, directory, drills=offered)
     document = {"schema": "conclave/dashboard.v1", **answer}
     if close:
         session.done(
@@ -64,6 +58,25 @@ def dashboard_command(
         url, describe(client.name).socket.with_name("dashboard.html")
     )
     session.result(document, ["opened in your browser" if opened else url])
+
+
+def offer(session: Session, folder: Path) -> tuple[str, str]:
+    """The working directory and the folder of drills, as the method `dashboard` takes them. The
+    folder need not exist yet: the supervisor checks it at each use."""
+    try:
+        directory = os.getcwd()
+        os.path.join(directory, folder).encode()
+        with suppress(FileNotFoundError):
+            os.close(open_trusted(folder))
+    except OSError as error:  # also another account's folder, because drills can run commands
+        reason = error.strerror
+    except UnicodeEncodeError:
+        reason = "the path is not valid UTF-8"
+    else:
+        return directory, str(folder)
+    if os.path.lexists(folder):
+        session.note(f"ignoring the drills in {folder}: {reason}")
+    return "", ""
 
 
 def open_browser(url: str, file: Path) -> bool:

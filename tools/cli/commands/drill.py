@@ -85,11 +85,15 @@ def ls_command(session: Session, folder: Path | None, found: bool) -> None:
 
     from conclave.tools.drill.library import NAMES, built_in
     from conclave.tools.drill.library.own import FOLDER, own_drills
+    from conclave.tools.scenario.run.consent import starts_cluster
 
     drills = [built_in(name) for name in NAMES]
     usual = Path(FOLDER)
     own = own_drills(folder or usual, any_owner=not found) if folder or usual.is_dir() else []
-    rows = [{"name": drill.name, "title": drill.title} for drill in drills]
+    rows = [
+        {"name": drill.name, "title": drill.title, "own_cluster": starts_cluster(drill)}
+        for drill in drills
+    ]
     table = [[session.out(drill.name, "bold"), drill.title] for drill in drills]
     table += [
         [session.out(printable(each.file), "bold"), printable(each.error or each.title)]

@@ -14,6 +14,7 @@ from conclave.cluster.model.hints import command
 from conclave.tools.scenario.errors import BadDrill
 from conclave.tools.scenario.plan.drill import Drill
 from conclave.tools.scenario.plan.file import load_drill
+from conclave.tools.scenario.run.consent import starts_cluster
 from conclave.transport.text_file import BYTES_MAX
 from conclave.transport.yaml_tree import yaml_text
 
@@ -33,6 +34,8 @@ class OwnDrill(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """What `conclave drill run` takes."""
     error: str = ""
     """Why the file is no drill."""
+    own_cluster: bool = False
+    """The drill starts a cluster for itself."""
 
 
 def load_found(path: Path, *, any_owner: bool = False, kubernetes: bool = False) -> Drill:
@@ -76,4 +79,6 @@ def _own_drill(path: Path, *, any_owner: bool) -> OwnDrill:
         drill = load_found(path, any_owner=any_owner)
     except BadDrill as error:
         return OwnDrill(name=path.stem, title="", file=str(path), error=error.message)
-    return OwnDrill(name=drill.name, title=drill.title, file=str(path))
+    return OwnDrill(
+        name=drill.name, title=drill.title, file=str(path), own_cluster=starts_cluster(drill)
+    )

@@ -601,6 +601,8 @@ class ClusterBefore(msgspec.Struct, frozen=True, kw_only=True):
     """The name of the leader."""
     term: int
     """Its term."""
+    name: str | None = None
+    """The name of the cluster; None = the report does not record it."""
 
 
 class Report(msgspec.Struct, frozen=True, kw_only=True):

@@ -377,7 +377,9 @@ def environment(status: StatusDocument | None) -> dict[str, Any]:
 def cluster_before(status: StatusDocument) -> ClusterBefore:
     """Return what a replay needs to know about the start of a run."""
     members = {node["name"]: node["id"] for node in status["nodes"]}
-    return ClusterBefore(members=members, leader=status["leader"], term=status["term"])
+    return ClusterBefore(
+        members=members, leader=status["leader"], term=status["term"], name=status["cluster"]
+    )
 
 
 def engine_of(status: StatusDocument) -> Literal["conclave", "etcd"]:

@@ -83,6 +83,17 @@ class Consent(NamedTuple):
 NO_CONSENT: Final = Consent()
 
 
+def starts_cluster(drill: Drill) -> bool:
+    """Return whether a drill without options leaves a lasting cluster alone, and starts its own."""
+    lacks_consent = NO_CONSENT.lack_for(drill) is not None
+    return drill.cluster is not None or (lacks_consent and brings_services(drill))
+
+
+def brings_services(drill: Drill) -> bool:
+    """Return whether a drill needs no service of the running cluster."""
+    return bool(drill.kubernetes) or all(each.added for each in drill.services.values())
+
+
 def is_lasting(status: StatusDocument) -> bool:
     """Return whether a cluster outlives the run. Of a target, only the supervisor is temporary."""
     return capabilities_of(status).needs_consent or not is_temporary(describe(status["cluster"]))

@@ -32,6 +32,8 @@ export function play(place, replay) {
   function show(next) {
     position = Math.min(Math.max(0, next), steps.length - 1);
     slider.value = position;
+    skip.disabled = nextElection() === undefined;
+    skip.title = skip.disabled ? "No election follows" : "";
     const step = Math.floor(position);
     const { states, votes, cut } = stateAt(steps, step);
     const now = names.nodes.map((name) => ({ ...nodeOf(name, states.get(name)), vote: votes.get(name) }));
@@ -67,15 +69,13 @@ export function play(place, replay) {
     write(button, "Play");
   }
   const go = (text, target) => make("button", { type: "button", onclick: () => (pause(), show(target())) }, text);
-  const election = () => {
-    const begins = ({ state, text }) => state?.role === "candidate" || text.startsWith("leader.elected");
-    const next = steps.findIndex((step, at) => at > position && begins(step));
-    return next < 0 ? steps.length - 1 : next;
-  };
+  const elections = electionsOf(steps);
+  const nextElection = () => elections.find((at) => at > position);
+  const skip = go("Next election", nextElection);
 
   place.replaceChildren(
     make("h2", {}, title),
-    make("div.filter", {}, button, go("Step back", () => Math.ceil(position) - 1), go("Step forward", () => Math.floor(position) + 1), go("Next election", election), speed, where),
+    make("div.filter", {}, button, go("Step back", () => Math.ceil(position) - 1), go("Step forward", () => Math.floor(position) + 1), skip, speed, where),
     slider,
     make("p.note", {}, note),
     make("div.split", {}, make("div", {}, ring, scroll("Logs", make("table", {}, logs))), section("steps", "Steps", list)),
@@ -90,6 +90,27 @@ function namesOf({ nodes, services = [], steps }) {
   const all = [...new Set([...nodes, ...services, ...ends])];
   const isNode = (name) => nodes.includes(name) || NODE_NAME.test(name);
   return { nodes: all.filter(isNode), programs: all.filter((name) => !isNode(name)) };
+}
+
+// The steps at which elections begin, one for each term that has a candidate or a leader. An election begins
+// with the pre-vote of its first candidate. A pre-vote that fails starts no term, and is no election.
+function electionsOf(steps) {
+  const [begins, terms, termOf, campaigns] = [[], new Set(), new Map(), new Map()];
+  steps.forEach(({ node, state, at_ms }, at) => {
+    if (!state) return;
+    const { role, term = termOf.get(node) } = state;
+    const isStanding = role === "leader" || (role === "candidate" && term > (termOf.get(node) ?? 0));
+    if (isStanding && !terms.has(term)) {
+      const isFirstLeader = role === "leader" && at_ms === steps[0].at_ms;
+      if (!isFirstLeader) begins.push(campaigns.get(node) ?? at);
+      terms.add(term);
+      campaigns.clear();
+    }
+    if (role !== "candidate" || isStanding) campaigns.delete(node);
+    else if (!campaigns.has(node)) campaigns.set(node, at);
+    termOf.set(node, term);
+  });
+  return begins;
 }
 
 // The states and the last votes after a step by name, and the links that were cut. What the first moment

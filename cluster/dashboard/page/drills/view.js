@@ -4,17 +4,10 @@ import { align, make, scroll, section, write } from "../dom.js";
 import { count } from "../format.js";
 import { keepLive } from "../live.js";
 import { reasonOf } from "../session.js";
-import { makeReports } from "./reports.js";
+import { makeReports, outcomeOf } from "./reports.js";
 import { makeRing } from "../picture/ring.js";
 
 const ASK_MS = 500;
-const OUTCOMES = {
-  0: "passed",
-  10: "over budget",
-  11: "a check failed",
-  12: "inconclusive",
-  13: "aborted",
-};
 
 export function open(place, context) {
   const { session, feed, notify } = context;
@@ -24,10 +17,13 @@ export function open(place, context) {
   const run = make("button", { disabled: true }, "Run");
   const stop = make("button", { type: "button", disabled: true, onclick: () => post("/drills/stop") }, "Stop");
   const state = make("p", { role: "status" });
+  const openReport = make("button", { type: "button", hidden: true, onclick: () => reports.open(last.report) }, "Open the report");
+  const [about, folderProblem, elsewhere] = [make("p.note"), make("p.problem"), make("p.elsewhere", { hidden: true })];
   const output = make("pre", { hidden: true });
   const refusal = make("p.problem");
   const [ring, reports] = [makeRing(), makeReports(context)];
   let known = [];
+  let last = null; // the run that this page has started last
   let busy = false;
 
   const start = (event) => {
@@ -41,6 +37,7 @@ export function open(place, context) {
     } catch (error) {
       notify(reasonOf(error), true);
     }
+    live.refresh(); // a response to an earlier request must not replace this one
   }
 
   function explain() {
@@ -48,6 +45,9 @@ export function open(place, context) {
     write(title, chosen?.error ?? chosen?.title ?? "");
     title.dataset.kind = chosen?.error ? "bad" : "";
     run.disabled = busy || !chosen || Boolean(chosen.error);
+    const isElsewhere = Boolean((busy ? last : chosen)?.own_cluster);
+    elsewhere.hidden = !isElsewhere;
+    picture.hidden = warning.hidden = isElsewhere;
   }
 
   function offer(drills) {
@@ -58,20 +58,25 @@ export function open(place, context) {
     );
   }
 
-  function show({ drills, running, reports: past, older_reports }) {
+  function show({ cluster, drills, folder, folder_problem, running, reports: past, older_reports }) {
     const first = !known.length;
     offer(drills);
     if (first && running) choice.value = running.name;
-    busy = Boolean(running && !running.over);
+    last = running;
+    busy = running?.state === "running" || running?.state === "stopping";
     explain();
-    stop.disabled = !busy;
-    write(state, running ? `${running.name} ${busy ? "is running" : `finished: ${OUTCOMES[running.exit_code] ?? `exit code ${running.exit_code}`}`}` : "");
+    stop.disabled = running?.state !== "running";
+    openReport.hidden = !running?.report;
+    write(about, `A drill injects faults under load and reports the impact. Your own drills are the YAML files in ${folder ?? `the directory that you name with ${session.command("dashboard --drills DIRECTORY")}`}.`);
+    write(folderProblem, folder_problem ? `Your drills are not listed. ${folder_problem}` : "");
+    write(elsewhere, `This drill starts its own temporary cluster, which is not shown here. Cluster ${cluster} is not affected.`);
+    write(state, running ? describe(running, past.find((report) => report.run === running.report)) : "");
     const below = output.scrollHeight - output.scrollTop - output.clientHeight < 40;
     output.hidden = !running?.lines.length;
     const cut = running?.earlier_lines ? [`(${count(running.earlier_lines)} earlier lines are left out)`] : [];
     write(output, running ? [...cut, ...running.lines].join("\n") : "");
     if (below) output.scrollTop = output.scrollHeight;
-    reports.redraw(past, older_reports);
+    reports.redraw(past, older_reports, cluster);
   }
 
   // A drill shows nothing about a cluster that was broken before.
@@ -80,16 +85,16 @@ export function open(place, context) {
     write(warning, trouble && !busy ? `A drill needs a healthy cluster: ${trouble}.` : "");
   }
 
-  const about = make("p.note", {}, "A drill injects faults into this cluster under load and reports the impact. Your own drills are the YAML files in ", make("code", {}, "drills"), " under the directory where you ran ", make("code", {}, "conclave dashboard"), ".");
-  const controls = make("div", {}, make("form.filter", { onsubmit: start }, choice, run, stop), title, warning, state, scroll("Drill output", output));
-  const runner = make("div.split", {}, ring.element, controls);
-  const live = keepLive(make("div", {}, section("run", "Run a drill", refusal, about, runner), reports.element), ASK_MS, async (isCurrent) => {
+  const controls = make("div", {}, make("form.filter", { onsubmit: start }, choice, run, stop, openReport), title, warning, state, scroll("Drill output", output));
+  const picture = make("div", {}, ring.element);
+  const runner = make("div.split", {}, make("div", {}, picture, elsewhere), controls);
+  const live = keepLive(make("div", {}, section("run", "Run a drill", refusal, about, folderProblem, runner), reports.element), ASK_MS, async (isCurrent) => {
     const document = await (await session.ask("/drills")).json();
     if (isCurrent()) show(document);
   });
   const unsubscribe = feed.subscribe(({ status, actions, isGone }) => {
     const refused = actions?.refused.drill;
-    about.hidden = runner.hidden = !status || isGone || Boolean(refused);
+    about.hidden = folderProblem.hidden = runner.hidden = !status || isGone || Boolean(refused);
     write(refusal, refused ? reasonOf(refused) : "");
     if (runner.hidden) return;
     ring.redraw(status);
@@ -101,6 +106,15 @@ export function open(place, context) {
     unsubscribe();
     live.close();
   };
+}
+
+function describe({ name, state, own_cluster }, report) {
+  const subject = own_cluster ? `On its own cluster, ${name}` : name;
+  if (state === "running") return `${subject} is running`;
+  if (state === "stopping") return `${subject} is stopping: it undoes its faults and writes its report`;
+  if (state === "finished") return `${subject} finished: ${report ? outcomeOf(report) : "it could not run, and its output says why"}`;
+  if (!report) return `${subject} stopped before it had anything to report`;
+  return `${subject} stopped${report.outcome === "aborted" ? "" : `: ${outcomeOf(report)}`}`;
 }
 
 // What the server calls a drill.
