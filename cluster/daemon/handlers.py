@@ -127,13 +127,17 @@ class Handlers:
         check, now_s = core.certificates, time.time()
         expiring = check.expiries.expiring(core.config, now_s) if check else []
         return Concerns(
-            unfinished=lambda: [each.text for each in self.reconciliation.unfinished()],
+            unfinished=self._unfinished,
             access=check.reasons(now_s) if check else [],
             backups=self.backups.document(),
             unmanaged={each: core.engine.can_repair(each) for each in core.supervisor.nodes.names},
             warnings=self.repairs.warnings(),
             certificates=[Certificate(*each) for each in expiring],
         )
+
+    def _unfinished(self) -> dict[str, str]:
+        name = self.commands.supervisor.config.name
+        return {each.text: str(each.hint.on(name)) for each in self.reconciliation.unfinished()}
 
     def _note_transfer(self) -> None:
         core = self._core

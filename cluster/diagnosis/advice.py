@@ -67,6 +67,8 @@ def _does_better(follower: Member, leader: Member, finding: Finding) -> bool:
 def with_causes(now: Situation, causes: Sequence[Cause]) -> Situation:
     """Add what only a diagnosis shows: what fills the database, and a slow leader."""
     for cause in reversed(causes):  # the most likely has the last word
+        if cause.get("ended"):
+            continue
         details, finding = cause["details"], f"{cause['summary']}. {cause['text']}"
         if cause["cause"] == "space":
             space = Space(
@@ -91,6 +93,8 @@ def advised(causes: Sequence[Cause], now: Situation, cluster: str) -> list[Cause
         if (step := step_for(cause, steps)) is None:
             return cause
         hint = hints.of(step)
+        if step.action == "transfer" and "injected" in cause:
+            return cause
         if step.action == "transfer":
             hint = f"{cause['next']}. Until then, let another member lead: {hint}"
         return {**cause, "next": hint}
@@ -101,6 +105,8 @@ def advised(causes: Sequence[Cause], now: Situation, cluster: str) -> list[Cause
 def step_for(cause: Cause, steps: Sequence[Step]) -> Step | None:
     """The step that answers a cause; None = only its own advice does."""
     kind, details = cause["cause"], cause["details"]
+    if cause.get("ended"):
+        return None
     for step in steps:
         if step.action in OF_SPACE:
             answers = kind == "space"

@@ -111,7 +111,7 @@ def _starved(seen: Signals, member: Member, *, is_shared: bool) -> Finding:
     text = f"The process of {member.name} did not respond for {format_measured(member.silence_ms)}."
     if member.stall_ms >= max([STALL_MS, *others.values()]):
         text = (
-            f"Requests wait {format_measured(member.stall_ms)} for the process of {member.name}"
+            f"Requests waited {format_measured(member.stall_ms)} for the process of {member.name}"
             f"{beside(others)}, and at worst {format_measured(member.silence_ms)}."
         )
     return Finding(
@@ -129,18 +129,18 @@ def _starved(seen: Signals, member: Member, *, is_shared: bool) -> Finding:
 def _reason(seen: Signals, member: Member) -> tuple[str, str, dict[str, Any]]:
     """What the kernel shows: a sentence, the next step, and the details."""
     if member.throttled >= THROTTLED:
-        text = f"Its cgroup is throttled {percent(member.throttled)} of the time."
+        text = f"Its cgroup was throttled {percent(member.throttled)} of the time."
         return text, "raise the CPU limit of its cgroup or container", {"kind": "throttled"}
     if member.was_stopped:
         step = "end the program or the CPU limit that sends it SIGSTOP"
-        return "A signal has stopped it.", step, {"kind": "stopped"}
+        return "A signal stopped it.", step, {"kind": "stopped"}
     if member.queued >= QUEUED or (member.processes and seen.is_machine_busy):
         processes = seen.measured.busy_processes
         names = [f"{e.name} (pid {e.pid}, {e.cpu_percent:.0f} % of a core)" for e in processes]
-        text = f"It waits for a CPU {percent(member.queued)} of the time."
+        text = f"It waited for a CPU {percent(member.queued)} of the time."
         if names:
-            text += f" The busiest other processes are {listed(names)}."
+            text += f" The busiest other processes were {listed(names)}."
         details = {"kind": "busy", "processes": msgspec.to_builtins(processes)}
         return text, "give the other processes less CPU time, or another machine", details
     step = f"look for a CPU limit, busy processes, swapping or steal time where {member.name} runs"
-    return f"It uses {percent(member.cpu)} of a core.", step, {}
+    return f"It used {percent(member.cpu)} of a core.", step, {}

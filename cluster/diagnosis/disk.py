@@ -19,7 +19,7 @@ from conclave.cluster.diagnosis.finding import (
 )
 from conclave.cluster.diagnosis.signals import RAFT_BYTES, Member, Signals
 from conclave.cluster.model.hints import command
-from conclave.wording import format_measured, format_size, listed, noun_for
+from conclave.wording import format_measured, format_size, listed
 
 SLOW_MS: Final = 20.0
 """Twice the 99th percentile that etcd's FAQ recommends."""
@@ -69,12 +69,6 @@ def find(seen: Signals, earlier: Sequence[Finding]) -> Iterator[Finding]:
     else:
         outliers = [each for each in slow if _is_outlier(seen, each)]
         yield from (_slow(seen, each, is_shared=False) for each in outliers or slow)
-
-
-def not_seen(seen: Signals, findings: Sequence[Finding]) -> Iterator[str]:
-    unjudged = (e for e in seen.running if not found_at(findings, e.name, "disk", "down"))
-    if idle := [each.name for each in unjudged if not each.syncs.count]:
-        yield f"the {noun_for(len(idle), 'disk')} of {listed(idle)}: nothing was synced meanwhile"
 
 
 def failure_at_exit(member: Member) -> Failure | None:
@@ -142,21 +136,21 @@ def _slow(seen: Signals, member: Member, *, is_shared: bool) -> Finding:
     others = {each.name: each.syncs.mean_ms for each in seen.others(member) if each.syncs.count}
     evidence = {"sync_ms": member.syncs.mean_ms, "syncs_count": member.syncs.count}
     if sync_ms >= SLOW_MS and not _hangs(seen, member):
-        kind, text = "slow", f"Syncs take {format_measured(member.syncs.mean_ms)}{beside(others)}."
+        kind, text = "slow", f"Syncs took {format_measured(member.syncs.mean_ms)}{beside(others)}."
     elif stall_ms >= STALL_MS:
         kind, text = "stalled", f"A write waited {format_measured(stall_ms)} for the disk."
         evidence["disk_wait_ms"] = stall_ms
     else:
-        kind, text = "stalled", "Its process responds, but its log waits, and no sync ends."
+        kind, text = "stalled", "Its process responded, but its log waited, and no sync ended."
     if member.commits.mean_ms / COMMIT_SYNCS >= SLOW_MS:
         evidence["commit_ms"] = member.commits.mean_ms
-        text += f" Commits of the database take {format_measured(member.commits.mean_ms)}."
+        text += f" Commits of the database took {format_measured(member.commits.mean_ms)}."
     if others:
         evidence["other_sync_ms"] = max(others.values())
     if member.reads_ms:
         evidence["read_ms"] = read_ms = member.wait_ms(member.reads_ms)
         if read_ms >= SLOW_MS:
-            text += f" Reads at {member.name} take {format_measured(read_ms)}."
+            text += f" Reads at {member.name} took {format_measured(read_ms)}."
     node = None if is_shared else member.name
     where = "the members' disks" if is_shared else f"the disk of {node}"
     return Finding(
@@ -179,7 +173,7 @@ def _broken(seen: Signals, members: Sequence[Member]) -> Finding:
     free = member.processes[-1].disk_free_bytes if member.processes else None
     sentences = []
     if free is not None and failure.kind == "full":
-        sentences.append(f"It has {format_size(free)} left now.")
+        sentences.append(f"It had {format_size(free)} left at the end.")
     sentences += [f"A process ended with {ending}."] if ending else []
     step = failure.step
     if ending:

@@ -47,16 +47,14 @@ def _is_frozen(member: Member) -> bool:
 
 def _exited(seen: Signals, member: Member) -> Finding:
     measured, name = seen.measured, member.name
-    # The last sample of a past incident can be older than the member's return.
-    is_down = member.last.presence == "down" and not measured.is_past
     ending = next((each.exit for each in reversed(member.samples) if each.exit), "")
     return Finding(
         cause="down",
         node=name,
-        summary="it is down" if is_down else "it was down",
+        summary="it is down",
         text=f"Its process ended with {ending}."
         if ending
-        else "Its process does not run."
+        else "Its process did not run."
         if measured.runs_members
         else "Its port was closed, and its peers did not hear it. How it ended is not known.",
         evidence={"down_s": _seconds(member, "down")},
@@ -65,6 +63,7 @@ def _exited(seen: Signals, member: Member) -> Finding:
         if measured.runs_members
         else f"read the log of {name} on its machine",
         weight_ms=OUTAGE_MS,
+        has_ended=member.last.presence != "down",
     )
 
 
@@ -86,11 +85,12 @@ def _paused(seen: Signals, member: Member) -> Finding:
     return Finding(
         cause="down",
         node=name,
-        summary=f"it {'is' if lasts else 'was'} paused{'' if is_known else ', or hangs'}",
+        summary=f"it is paused{'' if is_known else ', or hangs'}",
         text=f"{why}. It did not respond for at least {format_measured(silence_ms)}.",
         evidence={"silence_ms": silence_ms},
-        details={"kind": "paused"},
+        details={"kind": "paused", **({} if is_known else {"may_hang": True})},
         next=step,
+        has_ended=not lasts,
         weight_ms=OUTAGE_MS,
     )
 

@@ -13,6 +13,12 @@ from conclave.wording import format_measured, listed
 
 OUTAGE_MS: Final = 10_000.0
 """The weight of a cause that stops a member or all writes."""
+PAST_EFFECTS: Final = {
+    "cut": "blocked",
+    "loss": "lost",
+    "delay": "delayed",
+    "uneven": "delayed or lost",
+}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -28,9 +34,11 @@ class Finding:
     """About how long it delays a request. The heaviest finding is the most likely cause."""
     evidence: Mapping[str, float] = field(default_factory=dict)
     details: Mapping[str, Any] = field(default_factory=dict)
+    has_ended: bool = False
+    """The last sample no longer shows it."""
 
-    def document(self) -> Cause:
-        return {
+    def document(self, *, is_past: bool = False) -> Cause:
+        cause: Cause = {
             "cause": self.cause,
             "node": self.node,
             "summary": f"{self.node}: {self.summary}" if self.node else self.summary,
@@ -39,6 +47,52 @@ class Finding:
             "details": dict(self.details),
             "next": self.next,
         }
+        return in_the_past(cause) if self.has_ended or is_past else cause
+
+
+def in_the_past(cause: Cause) -> Cause:
+    """A cause in the past tense. Its text is about measurements, so that needs no change."""
+    if cause.get("ended"):
+        return cause
+    node, words = cause["node"], _past_summary(cause)
+    summary = cause["summary"] if words is None else f"{node}: {words}" if node else words
+    return {**cause, "summary": summary, "ended": True}
+
+
+def _past_summary(cause: Cause) -> str | None:
+    node, details = cause["node"], cause["details"]
+    match cause["cause"], details.get("kind"):
+        case "disk", str(kind):
+            return _past_of_disk(kind, is_shared=node is None)
+        case "cpu", _:
+            return f"{'it' if node else 'all members'} lacked CPU time"
+        case "network", str(kind) if kind in PAST_EFFECTS:
+            leader = str(details.get("link", "")).removesuffix(f"-{node}")
+            peers = f"the leader {leader}" if leader else "its followers"
+            return f"the network {PAST_EFFECTS[kind]} its messages to and from {peers}"
+        case "load", "connections":
+            return "it refused new clients"
+        case "load", _ if details.get("request") == "Defragment":
+            return "it was being defragmented"
+        case "load", _ if request := details.get("request"):
+            return f"{'it' if node else 'the cluster'} was overloaded by {request} requests"
+        case "space", "alarm":
+            return "the NOSPACE alarm was still active"
+        case "space", _:
+            return f"the database was {'full' if details.get('has_alarm') else 'nearly full'}"
+        case "down", "exited":
+            return "it was down"
+        case "down", "paused":
+            return f"it was paused{', or hung' if details.get('may_hang') else ''}"
+        case "down", "starting":
+            return "it had not started yet"
+        case _:
+            return None
+
+
+def _past_of_disk(kind: str, *, is_shared: bool) -> str:
+    state = "failed" if kind == "failed" else f"{'were' if is_shared else 'was'} {kind}"
+    return f"{'the disks of several members' if is_shared else 'its disk'} {state}"
 
 
 def found_at(findings: Iterable[Finding], node: str | None, *causes: CauseKind) -> list[Finding]:
@@ -52,7 +106,10 @@ def rendered(measured: Measurements, hint: Hint) -> str:
         return str(hint.on(measured.cluster))
 
     def at_endpoints(each: Command) -> Command:
-        return each._replace(options=(*each.options, ("endpoints", "URL")))
+        if each.has_option("endpoints"):
+            return each
+        urls = ",".join(measured.endpoints) or "URL"
+        return each._replace(options=(*each.options, ("endpoints", urls)))
 
     return str(hint.replacing(at_endpoints))
 

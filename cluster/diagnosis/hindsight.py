@@ -18,6 +18,7 @@ from typing import Final, TypeAlias
 
 from msgspec.structs import replace
 
+from conclave.cluster.diagnosis.finding import in_the_past
 from conclave.cluster.diagnosis.incident import Loss, Period
 from conclave.cluster.diagnosis.rules import diagnose
 from conclave.cluster.diagnosis.sample import Measurements, Sample
@@ -118,7 +119,7 @@ class Hindsight:
         the user to start a member that is back."""
         past = _with_tense(diagnose(replace(window, is_past=True)).causes)
         closed = _reworded(_specific(self._open_causes), past)
-        self._closed_causes = distinct([*self._closed_causes, *closed])
+        self._closed_causes = distinct([*self._closed_causes, *map(in_the_past, closed)])
         self._window_began = now - SETTLE_S
 
     def _first_relevant(self, at: float) -> float:
@@ -129,7 +130,8 @@ class Hindsight:
         """The most likely first. An incident that was not intended has at least one."""
         period, candidates = self.period, self._candidates()
         # A cause of a closed window that still lasts is in the present tense again.
-        lasting = _with_tense(self._open_causes) if period.ended is None else {}
+        present = (each for each in self._open_causes if not each.get("ended"))
+        lasting = _by_key(present) if period.ended is None else {}
         causes = [
             each
             for each in _reworded(decided(candidates), lasting)
@@ -153,9 +155,9 @@ class Hindsight:
         return distinct([*self._closed_causes, *of_losses, *_specific(self._open_causes)])
 
 
-def between(samples: Iterable[Sample], began: float, ended: float) -> list[Sample]:
+def between(samples: Iterable[Sample], began: float, until: float) -> list[Sample]:
     """The samples that overlap a period."""
-    return [each for each in samples if each.at > began and each.at - each.seconds <= ended]
+    return [each for each in samples if each.at > began and each.at - each.seconds <= until]
 
 
 def causes_or_stalls(measured: Measurements) -> list[Cause]:
@@ -205,7 +207,7 @@ def _specific(causes: Iterable[Cause]) -> list[Cause]:
 
 
 def _with_tense(causes: Iterable[Cause]) -> dict[CauseKey, Cause]:
-    """The causes whose text and next step depend on whether they last."""
+    """The causes whose next step depends on whether they last."""
     return _by_key(
         each
         for each in causes

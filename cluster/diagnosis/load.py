@@ -40,7 +40,7 @@ def find(seen: Signals, earlier: Sequence[Finding]) -> Iterator[Finding]:
     yield from _full_ports(seen)
     # A real etcd may not count as running meanwhile, because its status waits for the end.
     rewriting = [m for m in seen.members.values() if any(e.is_defragmenting for e in m.samples)]
-    yield from map(_defragmentation, rewriting)
+    yield from (_defragmentation(seen, each) for each in rewriting)
     members = seen.running
     if rewriting or not members:
         return
@@ -171,11 +171,11 @@ def _main_request(member: Member) -> str:
     return next((name for name, _ in requests.most_common(1)), "Watch" if events else "Snapshot")
 
 
-def _defragmentation(member: Member) -> Finding:
-    wait_ms = _delay_ms(member)
-    text = "It rewrites its database."
+def _defragmentation(seen: Signals, member: Member) -> Finding:
+    wait_ms, lasts = _delay_ms(member), member.last.is_defragmenting and not seen.measured.is_past
+    text = "It rewrote its database."
     if wait_ms >= DELAY_MS:
-        text += f" Other requests wait {format_measured(wait_ms)}."
+        text += f" Other requests waited {format_measured(wait_ms)}."
     return Finding(
         cause="load",
         node=member.name,
@@ -183,7 +183,9 @@ def _defragmentation(member: Member) -> Finding:
         text=text,
         evidence={"wait_ms": wait_ms, "database_bytes": member.last.database_bytes},
         details={"request": "Defragment"},
-        next="wait until that ends. Defragment one member at a time, and never the leader",
+        next=f"{'wait until that ends. Defragment' if lasts else 'defragment'} one member at a "
+        "time, and never the leader",
+        has_ended=not lasts,
         weight_ms=wait_ms,
     )
 
@@ -202,11 +204,12 @@ def _full_ports(seen: Signals) -> Iterator[Finding]:
         yield Finding(
             cause="load",
             node=name,
-            summary=f"it {'refuses' if lasts else 'refused'} new clients",
+            summary="it refuses new clients",
             text=f"It reached its limit of {port.connections} client connections. "
             "A client may open connections, and never close them.",
             evidence={"connections_count": port.connections},
             details={"kind": "connections"},
             next=rendered(measured, hint),
             weight_ms=OUTAGE_MS,
+            has_ended=not lasts,
         )

@@ -213,18 +213,18 @@ def _finding(seen: Signals, node: str, leader: str, slow: list[Link], links: lis
     evidence = {"median_ms": median(all_ms), "fastest_ms": all_ms[0], "slowest_ms": all_ms[-1]}
     late = sum(ms - all_ms[0] >= LOST_MS for ms in all_ms) / len(all_ms)
     if worst.is_cut:
-        kind, text = "cut", f"{member.name} runs, but had no contact with the leader {leader}."
+        kind, text = "cut", f"{member.name} ran, but had no contact with the leader {leader}."
         evidence = {"failed_reads_count": member.count(lambda each: each.reads_failed)}
     elif worst.is_lossy and all_ms[0] < DELAY_MS:
         kind = "loss"
-        text = f"{percent(worst.unanswered)} of the heartbeats to {member.name} get no response."
+        text = f"{percent(worst.unanswered)} of the heartbeats to {member.name} got no response."
         evidence["unanswered_percent"] = 100 * worst.unanswered
     elif all_ms[0] >= median(all_ms) / STEADY and all_ms[0] >= DELAY_MS / 2:
-        kind, text = "delay", f"{what} take {format_measured(median(all_ms))}{beside(others)}."
+        kind, text = "delay", f"{what} took {format_measured(median(all_ms))}{beside(others)}."
     else:
         kind = "loss" if all_ms[0] < DELAY_MS and all_ms[-1] >= RETRANSMISSION_MS else "uneven"
         least, most = format_measured(all_ms[0]), format_measured(all_ms[-1])
-        text = f"{what} take {least} at best, but up to {most}."
+        text = f"{what} took {least} at best, but up to {most}."
         evidence["late_percent"] = 100 * late
     if others:
         evidence["other_median_ms"] = max(others.values())
@@ -238,4 +238,7 @@ def _finding(seen: Signals, node: str, leader: str, slow: list[Link], links: lis
         details={"kind": kind, **({} if node == leader else {"link": f"{leader}-{node}"})},
         next=f"check the network from {node} to {peers}, for example with mtr",
         weight_ms=max(worst.excess_ms, DELAY_MS),
+        has_ended=worst.is_cut
+        and not any(lacks_contact(e.last) for e in seen.running)
+        and seen.leader is not None,
     )

@@ -21,7 +21,7 @@ SYMPTOMS: Final = frozenset(
     {"silent", "out-of-touch", "late", "behind", "stalled", "cut", "unseen", "unreachable"}
     | {"no-leader", "no-quorum", "no-commit"}
 )
-"""The reasons that a fault at any member can have."""
+"""The reasons that a fault at any member can have. One that comes with a hint names its cause."""
 EXPLAINED_BY: Final[Mapping[str, tuple[CauseKind, ...]]] = {
     "down": ("down", "disk", "undecided"),
     "starting": ("down", "disk", "undecided"),
@@ -64,8 +64,7 @@ def _is_absent(seen: Signals, reason: HealthReason) -> bool:
 
 
 def _is_symptom(seen: Signals, reason: HealthReason) -> bool:
-    """A reason with a hint of its own names its cause."""
-    return reason["code"] in SYMPTOMS and "hint" not in reason and not _is_absent(seen, reason)
+    return reason.get("symptom", False) and not _is_absent(seen, reason)
 
 
 def _is_explained(seen: Signals, reason: HealthReason, found: Sequence[Finding]) -> bool:
@@ -92,15 +91,16 @@ def _finding(seen: Signals, reason: HealthReason) -> Finding:
     stated = reason["text"].removeprefix(f"{name} ")
     if is_symptom:
         text = "The health reports this, and the measurements do not show why."
-        step = Hint("read the members' logs, or run ", command("diagnose", for_="1m"))
+        longer = Hint("read the members' logs, or run ", command("diagnose", for_="1m"))
+        step = rendered(measured, longer)
     else:
-        text, step = "", Hint(command("status"), " shows the state of each member")
+        text, step = "", reason["hint"]
     return Finding(
         cause="undecided" if is_symptom else "health",
         node=name,
         summary=stated if stated == reason["text"] else f"it {stated}",
         text=text,
         details={"code": reason["code"]},
-        next=reason.get("hint", rendered(measured, step)),
+        next=step,
         weight_ms=0.0 if is_symptom else STATED_MS,
     )

@@ -9,12 +9,22 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
-from conclave.cluster.diagnosis import cpu, disk, down, load, network, reasons, space, undecided
+from conclave.cluster.diagnosis import (
+    cpu,
+    disk,
+    down,
+    gaps,
+    load,
+    network,
+    reasons,
+    space,
+    undecided,
+)
 from conclave.cluster.diagnosis.advice import with_successor
 from conclave.cluster.diagnosis.finding import Finding
 from conclave.cluster.diagnosis.sample import Measurements
 from conclave.cluster.diagnosis.signals import Signals
-from conclave.cluster.model.diagnosis import Cause
+from conclave.cluster.model.diagnosis import Cause, Gap
 
 RULES: Final = (
     down.find,
@@ -31,18 +41,21 @@ RULES: Final = (
 class Diagnosis(NamedTuple):
     causes: list[Cause]
     """The most likely first."""
-    not_seen: list[str]
+    gaps: list[Gap]
+    limits: list[str]
+    """Both as in `gaps`. They apply to an observation, because the records have no probes."""
 
 
 def diagnose(measured: Measurements) -> Diagnosis:
     if not measured.samples:
-        return Diagnosis([], ["everything: there are no measurements"])
+        return Diagnosis([], [], ["everything: there are no measurements"])
     seen = Signals(measured)
     findings: list[Finding] = []
     for rule in RULES:
         findings += list(rule(seen, findings))
     findings.sort(key=lambda each: -each.weight_ms)
     return Diagnosis(
-        [each.document() for each in with_successor(seen, findings)],
-        [*disk.not_seen(seen, findings), *undecided.not_seen(seen, findings)],
+        [each.document(is_past=measured.is_past) for each in with_successor(seen, findings)],
+        list(gaps.gaps(seen, findings)),
+        list(gaps.limits(seen, findings)),
     )

@@ -184,11 +184,13 @@ class Measurements(Struct, kw_only=True):
 
     cluster: str = ""
     """The name for the commands in next steps; "" = the cluster has only endpoints."""
+    endpoints: tuple[str, ...] = ()
+    """Those for the commands, if it has no name."""
     runs_members: bool = True
     """The supervisor has the members' logs and exit codes, and knows their metrics' ports."""
     samples: list[Sample]
     is_past: bool = False
-    """The last sample does not show the present, so a member that it lacks may be back."""
+    """The last sample does not show the present, so all causes have ended."""
     reasons: list[HealthReason] = []
     """Those of the health that have lasted. The supervisor's records have none."""
     busy_processes: list[BusyProcess] = []

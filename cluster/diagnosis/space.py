@@ -36,18 +36,24 @@ NOTABLE_HISTORY: Final = 0.1
 def find(seen: Signals, earlier: Sequence[Finding]) -> Iterator[Finding]:
     members = [each for each in seen.members.values() if _sized(each)]
     has_alarm = any("NOSPACE" in s.alarms for m in seen.members.values() for s in m.samples)
+    alarm_lasts = any("NOSPACE" in each.last.alarms for each in seen.members.values())
     if not members:
         if has_alarm:
-            yield _finding(seen, "The NOSPACE alarm is active.", {}, {}, has_alarm=True)
+            text = "The NOSPACE alarm rejected puts."
+            yield _finding(seen, text, {}, {}, has_alarm=True, lasts=alarm_lasts)
         return
     member = max(members, key=lambda each: _fullness(_sized(each)[-1]))
     sized = _sized(member)
     first, last = sized[0], max(reversed(sized), key=_fullness)
+    is_nearly_full = _fullness(sized[-1]) >= NEARLY_FULL
+    if is_nearly_full and not (alarm_lasts or seen.measured.is_past):
+        has_alarm, last = False, sized[-1]  # only the lesser problem remains
     growth = (last.database_bytes - first.database_bytes) / member.seconds
     left_s = max(0, last.quota_bytes - last.database_bytes) / growth if growth > 0 else None
     is_soon = left_s is not None and left_s < SOON_S and _fullness(last) >= HALF_FULL
     if not (has_alarm or is_soon or _fullness(last) >= NEARLY_FULL):
         return
+    lasts = alarm_lasts or is_nearly_full or (is_soon and last is sized[-1] and not has_alarm)
     evidence: dict[str, float] = {
         "database_bytes": last.database_bytes,
         "in_use_bytes": last.in_use_bytes,
@@ -59,7 +65,7 @@ def find(seen: Signals, earlier: Sequence[Finding]) -> Iterator[Finding]:
         f"{percent(_fullness(last))} of the quota."
     )
     if has_alarm:
-        text += " The NOSPACE alarm rejects puts."
+        text += " The NOSPACE alarm rejected puts."
     elif left_s is None:
         text += " It did not grow meanwhile."
     else:
@@ -70,12 +76,12 @@ def find(seen: Signals, earlier: Sequence[Finding]) -> Iterator[Finding]:
         contents, details = _below_quota(seen.measured, last, evidence)
     else:
         contents, details = _contents(seen.measured, last, evidence)
-    yield _finding(seen, f"{text} {contents}", evidence, details, has_alarm=has_alarm)
+    yield _finding(seen, f"{text} {contents}", evidence, details, has_alarm=has_alarm, lasts=lasts)
 
 
 def needs_keys(cause: Cause) -> bool:
     """Whether a survey of the keys would decide what a cause calls for."""
-    if cause["cause"] != "space":
+    if cause["cause"] != "space" or cause.get("ended"):
         return False
     kind = cause["details"].get("kind")
     return kind is None or (kind == "alarm" and _is_tight(cause["evidence"]))
@@ -172,17 +178,18 @@ def _finding(
     details: dict[str, Any],
     *,
     has_alarm: bool,
+    lasts: bool,
 ) -> Finding:
     measured, kind = seen.measured, details.get("kind")
-    verb = "was" if measured.is_past else "is"
-    summary = f"the database {verb} {'full' if has_alarm else 'nearly full'}"
+    summary = f"the database is {'full' if has_alarm else 'nearly full'}"
     return Finding(
         cause="space",
         node=None,
-        summary=f"the NOSPACE alarm {verb} still active" if kind == "alarm" else summary,
+        summary="the NOSPACE alarm is still active" if kind == "alarm" else summary,
         text=text,
         evidence=evidence,
-        details=details,
+        details={**details, "has_alarm": has_alarm},
+        has_ended=not lasts,
         next=f"{rendered(measured, command('health'))} shows whether space is still short",
         weight_ms=OUTAGE_MS if has_alarm else WARNING_MS,
     )

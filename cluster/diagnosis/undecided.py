@@ -15,8 +15,6 @@ from conclave.wording import format_measured, listed
 
 SLOW_READS_MS: Final = 50.0
 """The least wait of reads, beyond what pings explain, that is reported without a cause."""
-OWN_LATENESS_MS: Final = 10.0
-"""An observer that is this late cannot see delays of a similar length."""
 EXPLANATIONS: Final[tuple[CauseKind, ...]] = ("down", "disk", "cpu", "network", "load")
 """The causes that explain a late or silent member. A lack of space does not."""
 
@@ -46,31 +44,11 @@ def find(seen: Signals, earlier: Sequence[Finding]) -> Iterator[Finding]:
         yield _slow_reads(seen, slow)
 
 
-def not_seen(seen: Signals, findings: Sequence[Finding]) -> Iterator[str]:
-    reporting = {each.node for each in findings if each.details.get("request") == "Defragment"}
-    members = (each for each in seen.members.values() if each.name not in reporting)
-    if hidden := [each.name for each in members if each.last.presence == "hidden"]:
-        yield f"{listed(hidden)}: the peers hear it, but the observer needs an endpoint of its own"
-    probed = [each for each in seen.running if each.has_responded]
-    if blind := [e.name for e in probed if not any(sample.quota_bytes for sample in e.samples)]:
-        advice = "" if seen.measured.runs_members else "; see --metrics-endpoints"
-        yield f"the load and the database of {listed(blind)}: there were no metrics{advice}"
-    well = [e for e in probed if not found_at(findings, e.name, *EXPLANATIONS, "undecided")]
-    if uneven := [each.name for each in well if _has_uneven_link(each) and not each.processes]:
-        yield f"short delays at {listed(uneven)}: the link from the observer is too uneven"
-    if seen.own_lateness_ms >= OWN_LATENESS_MS:
-        yield f"short delays: the observer itself was {format_measured(seen.own_lateness_ms)} late"
-    if not findings and seen.is_machine_busy:
-        yield "delays inside the clients: the CPUs of this machine were busy"
-    if not findings and len({each.leader for each in seen.samples} - {None}) > 1:
-        yield f"why {seen.leader} became the leader. It may have been a transfer"
-
-
 def _is_silent(member: Member) -> bool:
     return sum(each.presence in ("silent", "unseen") for each in member.samples) > 0
 
 
-def _has_uneven_link(member: Member) -> bool:
+def has_uneven_link(member: Member) -> bool:
     """Echoes are as late as pings, and a read adds little."""
     is_alike = member.wait_ms(member.reads_ms) < 2 * member.stall_ms
     return stalls(member) and not member.has_faster_echoes and is_alike
@@ -79,7 +57,7 @@ def _has_uneven_link(member: Member) -> bool:
 def _is_late(seen: Signals, member: Member) -> bool:
     if not (stalls(member) and member.stall_ms >= ALL_STALL_MS and member.pings_ms):
         return False
-    return not _has_uneven_link(member) or (member.is_lossy and not all(map(stalls, seen.running)))
+    return not has_uneven_link(member) or (member.is_lossy and not all(map(stalls, seen.running)))
 
 
 def _has_slow_reads(seen: Signals, member: Member) -> bool:

@@ -28,6 +28,7 @@ from conclave.cluster.faults.fault import (
     PauseFault,
     cuts_link,
     describe,
+    ends_process,
     kind_of,
     members_of,
 )
@@ -286,4 +287,8 @@ class ActiveFaults:
         facts = {"kind": kind_of(fault), "target": target, "text": describe(fault), **more}
         if isinstance(fault, ClockFault):
             facts["rate"] = fault.rate  # drills need it to judge promises that depend on clocks
+        if cuts_link(fault):
+            facts["cuts"] = True
+        if ends_process(fault):
+            facts["fails"] = True
         self._events.append(event, None if ":" in target else target, fault=fault.id, **facts)

@@ -73,6 +73,13 @@ def cuts_link(fault: InjectedFault) -> bool:
     return isinstance(fault, PartFault)
 
 
+def ends_process(fault: InjectedFault) -> bool:
+    """Whether a node exits when a fault takes effect."""
+    if isinstance(fault, DiskFault):
+        return bool(fault.trouble)
+    return isinstance(fault, PointFault) and fault.action != "sleep"
+
+
 def describe(fault: InjectedFault) -> str:
     """A fault in the words of the command that injects it."""
     match fault:

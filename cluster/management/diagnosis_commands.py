@@ -95,7 +95,7 @@ class DiagnosisCommands:
 
         with _only_logged():
             self._recorder.flush()
-        return with_causes(reigns, self._paths)
+        return with_causes(reigns, self._paths, self._supervisor.config.name, is_running=True)
 
     def note_transfer(self) -> None:
         """Record that the latest election was a transfer, and so needs no cause."""
@@ -129,20 +129,20 @@ class DiagnosisCommands:
         )
 
     async def _recorded(self, since_s: float) -> DiagnosisDocument:
-        from conclave.cluster.diagnosis.advice import advised
         from conclave.cluster.measurement.observed import ObservedMembers
         from conclave.cluster.measurement.records.incidents import recorded_diagnosis
 
         self._recorder.flush()
         name = self._supervisor.config.name
         document = await asyncio.to_thread(
-            recorded_diagnosis, self._paths, name, since_s, is_running=True
+            recorded_diagnosis,
+            self._paths,
+            name,
+            since_s,
+            is_running=True,
+            now=self._supervisor.health.situation(),
+            idle=self._recorder.idle_members(time.time() - since_s),
         )
-        for incident in (each for each in document["incidents"] or () if each["ended"] is None):
-            causes = advised(incident["causes"], self._supervisor.health.situation(), name)
-            present = {each["summary"]: each for each in causes}
-            incident["causes"] = causes
-            document["causes"] = [present.get(e["summary"], e) for e in document["causes"]]
         members = ObservedMembers(self._supervisor, self._access())
         with closing(members):
             await members.read_metrics()

@@ -16,6 +16,7 @@ class Access:
     metrics_endpoints: tuple[str, ...] = ()
     name: str = ""
     """The name of the cluster; "" = it has only endpoints."""
+    endpoints: tuple[str, ...] = ()
     endpoint_errors: tuple[str, ...] = ()
     lacks_login: bool = False
-    """Both as in `Measurements`."""
+    """These three are as in `Measurements`."""

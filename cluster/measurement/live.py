@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import closing
 from datetime import UTC, datetime
 from typing import Any, Final
@@ -16,6 +16,9 @@ from typing import Any, Final
 import msgspec
 
 from conclave.cluster.diagnosis.advice import advised
+from conclave.cluster.diagnosis.finding import rendered
+from conclave.cluster.diagnosis.gaps import conclusion, unreached_members
+from conclave.cluster.diagnosis.injected import observed_with, without_cause
 from conclave.cluster.diagnosis.reasons import lasting
 from conclave.cluster.diagnosis.rules import diagnose
 from conclave.cluster.diagnosis.sample import Durations, Measurements, Sample
@@ -28,8 +31,9 @@ from conclave.cluster.measurement.access import Access
 from conclave.cluster.measurement.machine import Machine, Neighbours
 from conclave.cluster.measurement.members import basic_sample
 from conclave.cluster.measurement.observed import METRICS_S, OUTER_METRICS_S, ObservedMembers
-from conclave.cluster.model.diagnosis import DIAGNOSIS_SCHEMA, DiagnosisDocument
+from conclave.cluster.model.diagnosis import DIAGNOSIS_SCHEMA, Cause, DiagnosisDocument, Gap
 from conclave.cluster.model.document import HealthDocument
+from conclave.cluster.model.hints import Hint, command
 from conclave.cluster.observe.agreement import Comparison
 from conclave.cluster.observe.errors import NeedsUser
 from conclave.cluster.supervisor.supervisor import Supervisor
@@ -57,6 +61,7 @@ async def diagnose_live(
         )
     measured = Measurements(
         cluster=access.name,
+        endpoints=access.endpoints,
         runs_members=supervisor.config.capabilities.runs_members,
         samples=samples,
         reasons=lasting([each["reasons"] for each in looks]),
@@ -66,27 +71,46 @@ async def diagnose_live(
     )
     if any(sample.machine_busy is not None for sample in samples):
         measured.busy_processes = await asyncio.to_thread(neighbours.busiest, members.pids())
-    causes, not_seen = diagnose(measured)
+    causes, gaps, limits = diagnose(measured)
     if any(map(needs_keys, causes)):
         measured.keyspace = await members.keyspace()
-        causes, not_seen = diagnose(measured)
-    not_seen += compared.not_seen()
+        causes, gaps, limits = diagnose(measured)
+    gaps += _gaps_beside_samples(measured, looks[-1], compared, causes)
+    # A lack of space that has ended leaves nothing to do, and explains no delay.
+    causes = [each for each in causes if not (each["cause"] == "space" and each.get("ended"))]
+    began, ended = samples[0].at - samples[0].seconds, samples[-1].at
+    faults = supervisor.health.injections.during(began, ended)
+    causes = observed_with(faults, causes, measured)
+    causes = advised(causes, supervisor.health.situation(), access.name)
+    warnings = [f"{each['text']}; try: {each['hint']}" for each in looks[-1]["warnings"]]
     return {
         "schema": DIAGNOSIS_SCHEMA,
         "cluster": supervisor.config.name,
-        "began": rfc3339(datetime.fromtimestamp(samples[0].at - samples[0].seconds, UTC)),
-        "ended": rfc3339(datetime.fromtimestamp(samples[-1].at, UTC)),
-        "causes": advised(causes, supervisor.health.situation(), access.name),
-        "not_seen": not_seen,
-        "warnings": [
-            each["text"] + (f"; try: {each['hint']}" if "hint" in each else "")
-            for each in looks[-1]["warnings"]
-        ],
+        "began": rfc3339(datetime.fromtimestamp(began, UTC)),
+        "ended": rfc3339(datetime.fromtimestamp(ended, UTC)),
+        **conclusion(causes, gaps, limits, ended - began),
+        "warnings": [*warnings, *without_cause(faults, causes, access.name)],
         "incidents": None,
         "members": members.documents(),
         "settings": members.settings(settings),
         "samples": msgspec.to_builtins(samples),
     }
+
+
+def _gaps_beside_samples(
+    measured: Measurements, health: HealthDocument, compared: Comparison, causes: Sequence[Cause]
+) -> Iterator[Gap]:
+    """The members that etcdctl has added have no node, and so no sample."""
+    known = {*measured.samples[-1].members, *(each["node"] for each in causes)}
+    if external := [each["name"] for each in health["members"] if each["name"] not in known]:
+        yield unreached_members(external, measured)
+    if compared.not_seen():
+        step = Hint("when the members give their hashes: ", command("diagnose"))
+        yield {
+            "subject": "whether the members have the same keys",
+            "reason": compared.obstacle,
+            "next": rendered(measured, step),
+        }
 
 
 def diagnose_external(cluster: ExternalCluster, password: str, seconds: float) -> DiagnosisDocument:
@@ -98,6 +122,7 @@ def diagnose_external(cluster: ExternalCluster, password: str, seconds: float) -
             cluster.tls,
             found.token,
             cluster.metrics_endpoints,
+            endpoints=cluster.endpoints,
             endpoint_errors=tuple(route.problem for route in failed),
             lacks_login=any(isinstance(route.error, NeedsUser) for route in failed),
         )

@@ -149,6 +149,7 @@ class Reconfiguration:
         if (error := self._error) is not None:
             hint = (error.advice or command("wait", "healthy")).on(self._registry.config.name)
             text = f"'up --rolling' is unfinished: {error.message}; next: {hint}"
+            return [Unfinished("reconfigure", text, hint)]
         return [Unfinished("reconfigure", text)]
 
     async def attempt(self) -> None:

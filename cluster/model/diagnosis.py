@@ -24,10 +24,15 @@ class Cause(TypedDict):
     """The evidence in numbers. Each name ends with its unit."""
     details: dict[str, Any]
     """What is known of `link`, `kind`, `request`, `client`, `prefix`, `prefixes`, `history`,
-    `origins`, `processes`, `exit`, `code`, `candidates` and `successor`, a follower that would
-    lead better."""
+    `origins`, `processes`, `exit`, `code`, `has_alarm`, `may_hang`, `candidates` and `successor`,
+    a follower that would lead better."""
     next: str
     """The next step. For `undecided`, it says what would decide. Its commands name the cluster."""
+    injected: NotRequired[str]
+    """The injected fault that explains it, such as `partition of n2`. `next` then ends that fault,
+    if it is still active."""
+    ended: NotRequired[bool]
+    """Present if it is over. `summary` is then in the past tense."""
 
 
 class Incident(TypedDict):
@@ -58,19 +63,41 @@ class DiagnosedMember(TypedDict):
     """"" = unknown."""
 
 
-class DiagnosisDocument(TypedDict):
+class Gap(TypedDict):
+    """A part of the cluster that a diagnosis has not observed. A cause may lie there."""
+
+    subject: str
+    """Such as `the disks of n1 and n2`."""
+    reason: str
+    next: str
+    """How to observe it."""
+
+
+class Conclusion(TypedDict):
+    """What a diagnosis has found, and what it has missed."""
+
+    verdict: Literal["found", "undecided", "incomplete", "clear"]
+    """`found`: there is a cause. `undecided`: something is wrong, for an unknown reason.
+    `incomplete`: no cause was found, but there are `gaps`. `clear`: there is neither."""
+    headline: str
+    """The result in one line, with the subjects of the gaps."""
+    causes: list[Cause]
+    """The most likely first, each once. With `since`, those of all incidents."""
+    gaps: list[Gap]
+    not_seen: list[str]
+    """A sentence for each gap, and then for each limit of the precision."""
+
+
+class DiagnosisDocument(Conclusion):
     """The result of a diagnosis."""
 
     schema: str
     cluster: str
     began: str
     ended: str
-    causes: list[Cause]
-    """The most likely first, each once. With `since`, those of all incidents."""
-    not_seen: list[str]
-    """What could not be judged, such as the disks of an idle cluster."""
     warnings: NotRequired[list[str]]
-    """Those of the health, each with its next step. They are not causes. Absent with `since`."""
+    """Those of the health, and the active injected faults that explain no cause, each with its next
+    step. They are not causes. Absent with `since`."""
     incidents: list[Incident] | None
     """Oldest first; null without `since`."""
     members: list[DiagnosedMember]

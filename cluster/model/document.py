@@ -89,8 +89,10 @@ class HealthReason(TypedDict):
     """The leader and the member, such as `n1-n2`, if the reason is about `heartbeat_max_ms`."""
     alarm: NotRequired[str]
     """NOSPACE or CORRUPT, if the code is `alarm`."""
+    symptom: NotRequired[bool]
+    """Present if it does not tell its cause. `causes` may do that."""
     hint: NotRequired[str]
-    """How to repair it."""
+    """The next step. Each reason in a response has one."""
 
 
 class HealthWarning(TypedDict):
@@ -102,7 +104,7 @@ class HealthWarning(TypedDict):
     text: str
     """A human-readable sentence."""
     hint: NotRequired[str]
-    """How to repair it."""
+    """The next step. Each warning in a response has one."""
 
 
 class Alarm(TypedDict):
@@ -613,7 +615,8 @@ class StatusDocument(TypedDict):
     operation: Operation | None
     """The operation that is unfinished. `health` has the details."""
     causes: list[Cause]
-    """The causes that the supervisor's records of the last seconds show, the most likely first."""
+    """The causes that the supervisor's records of the last seconds show, the most likely first. One
+    that has ended is left out."""
     last_outage: NotRequired[LastOutage | None]
     """null = this run has had none. Absent for a connected cluster, which is polled too rarely."""
     backups: NotRequired[BackupsDocument]

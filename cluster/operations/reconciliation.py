@@ -14,6 +14,7 @@ from typing import Final, NamedTuple, Protocol
 
 from conclave.cluster.model.document import Operation
 from conclave.cluster.model.errors import ClusterError
+from conclave.cluster.model.hints import Hint, command
 from conclave.cluster.operations.turns import Turns
 
 PAUSES_S: Final = (1.0, 1.0, 2.0, 4.0)
@@ -26,6 +27,7 @@ class Unfinished(NamedTuple):
     name: Operation
     text: str
     """A sentence for `health`, with the obstacle and the next command if there is one."""
+    hint: Hint = command("wait", "healthy")
 
 
 class Reconciler(Protocol):

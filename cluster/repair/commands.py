@@ -223,7 +223,7 @@ def _unexplained_causes(found: Assessment, health: HealthDocument) -> list[Step]
         return []
     answered, steps = _answered_members(found), []
     for cause in found.causes:
-        if step_for(cause, found.steps) is not None:
+        if cause.get("ended") or step_for(cause, found.steps) is not None:
             continue
         # The step for the space answers an alarm.
         if cause["details"].get("code") == "alarm":
@@ -243,8 +243,7 @@ def _unexplained_reasons(found: Assessment, health: HealthDocument) -> list[Step
         # Once the members have their steps, the cluster's own reasons follow from theirs.
         if reason in from_members and (reason["member"] is None or reason["member"] in answered):
             continue
-        advice = reason.get("hint", command("diagnose"))
-        steps.append(_without_repair(reason["member"], reason["text"], advice))
+        steps.append(_without_repair(reason["member"], reason["text"], reason["hint"]))
     return steps
 
 

@@ -107,7 +107,9 @@ class Replacement:
         if self.intent is not None:
             name = self.intent.result["operation"] if self.intent.result else "restore"
         recover = command("recover").on(self._supervisor.config.name)
-        return [Unfinished(name, f"'{name}' is unfinished; to wait for its result: {recover}")]
+        return [
+            Unfinished(name, f"'{name}' is unfinished; to wait for its result: {recover}", recover)
+        ]
 
     async def attempt(self) -> None:
         await self.complete()

@@ -148,8 +148,8 @@ class ClusterFacts:
     link_ages_ms: Mapping[Pair, float] = field(default_factory=dict)
     """Time since the last round trip between two followers; infinite = there was none. The link of
     a missing pair is not checked."""
-    unfinished: Sequence[str] = ()
-    """A sentence for each operation that has begun and not ended."""
+    unfinished: Mapping[str, str] = field(default_factory=dict)
+    """A sentence for each operation that has begun and not ended, with its hint."""
     access: Sequence[HealthReason] = ()
     """The problems that keep clients or the supervisor from connecting, such as a certificate."""
     differences: Sequence[HealthReason] = ()
@@ -166,7 +166,8 @@ class ClusterFacts:
 
 
 def judge(cluster: ClusterFacts, limits: Limits) -> HealthDocument:
-    """The health of the cluster and its members, with the reasons. The caller adds the warnings."""
+    """The health of the cluster and its members, with the reasons. The caller adds the warnings,
+    and the hints that depend on the situation."""
     own = {member.name: _own_reason(member, limits) for member in cluster.members}
     differing = {each["member"]: each for each in cluster.differences}
     for name, reason in own.items():
@@ -208,7 +209,10 @@ def judge(cluster: ClusterFacts, limits: Limits) -> HealthDocument:
         general.append(_cluster_reason("behind", _no_commit_text(cluster)))
     cut, unchecked = _doubtful_links(cluster, members, limits)
     general += [_cluster_reason("cut", f"{a} and {b} are not connected") for a, b in cut]
-    general += [_cluster_reason("unfinished", text) for text in cluster.unfinished]
+    general += [
+        {**_cluster_reason("unfinished", text), "hint": hint}
+        for text, hint in cluster.unfinished.items()
+    ]
     general += [each for each in cluster.differences if each["member"] is None]
     general += _backup_reasons(cluster)
     general += _connection_reasons(cluster)

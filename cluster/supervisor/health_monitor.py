@@ -18,6 +18,7 @@ from itertools import combinations
 from math import inf
 from typing import Any, Protocol
 
+from conclave.cluster.diagnosis.injected import Injections
 from conclave.cluster.host.event import EventLog
 from conclave.cluster.model.document import (
     BackupsDocument,
@@ -30,6 +31,7 @@ from conclave.cluster.repair.plan.situation import Situation
 from conclave.cluster.settings.config import ClusterConfig
 from conclave.cluster.supervisor.health import ClusterFacts, Limits, MemberFacts, judge, of_members
 from conclave.cluster.supervisor.health_disks import EVERY_S, Disks
+from conclave.cluster.supervisor.health_hints import add_hints
 from conclave.cluster.supervisor.health_warnings import (
     Certificate,
     Database,
@@ -40,7 +42,7 @@ from conclave.cluster.supervisor.health_warnings import (
 )
 from conclave.cluster.supervisor.heartbeats import Heartbeats, apply_limit, recent
 from conclave.cluster.supervisor.readiness import Readiness
-from conclave.cluster.supervisor.situation import add_hints, situation_of
+from conclave.cluster.supervisor.situation import situation_of
 from conclave.cluster.supervisor.table import Node, Table
 from conclave.cluster.supervisor.tolerance import Pair
 from conclave.node.metrics.status_page import AlarmFlag, LinkFigures, NodeStatus, ReportedStatus
@@ -62,7 +64,7 @@ Links = Mapping[int, Mapping[int, LinkFigures]]
 class Concerns:
     """The input of the health that does not come from the members."""
 
-    unfinished: Callable[[], Sequence[str]] = tuple
+    unfinished: Callable[[], Mapping[str, str]] = dict
     access: Sequence[HealthReason] = ()
     backups: BackupsDocument | None = None
     unmanaged: Mapping[str, str] = field(default_factory=dict)
@@ -133,6 +135,9 @@ class HealthMonitor:
         self._nodes = nodes
         self._readiness = readiness
         self._events = events
+        self.injections = Injections()
+        """They decide only hints, never the health."""
+        events.follow(self.injections.take)
         self._appended = LogGrowth(self.limits.behind_ms / 20)
         self._committed = LogGrowth(self.limits.behind_ms / 20)
         self.is_recording = False
@@ -163,7 +168,7 @@ class HealthMonitor:
         """Return the present health, and append an event if it has changed."""
         health, facts, outlook = self._judge(self._concerns())
         if health["reasons"] or health["warnings"]:
-            add_hints(health, situation_of(health, facts, outlook, self._nodes))
+            add_hints(health, self._situation(health, facts, outlook), self.injections.active())
         reasons = health["reasons"]
         essence = health["state"], health["may_fail"], [(r["member"], r["code"]) for r in reasons]
         if self.is_recording and essence != self._recorded:
@@ -180,11 +185,16 @@ class HealthMonitor:
 
     def situation(self) -> Situation:
         """The facts that decide the next steps."""
-        return situation_of(*self._judge(self._concerns()), self._nodes)
+        return self._situation(*self._judge(self._concerns()))
 
     def members_situation(self) -> Situation:
         """The same without the unfinished operations, whose own hints depend on it."""
-        return situation_of(*self._judge(replace(self._concerns(), unfinished=tuple)), self._nodes)
+        return self._situation(*self._judge(replace(self._concerns(), unfinished=dict)))
+
+    def _situation(
+        self, health: HealthDocument, facts: ClusterFacts, outlook: Outlook
+    ) -> Situation:
+        return situation_of(health, facts, outlook, self._nodes, self.injections.active())
 
     def _judge(self, concerns: Concerns) -> tuple[HealthDocument, ClusterFacts, Outlook]:
         facts = self._facts(concerns)
@@ -236,7 +246,10 @@ class HealthMonitor:
         """Return the health under a caller's limit on heartbeat latency, and whether it is
         conclusive (`apply_limit`). The limit causes no event."""
         health = self.look()
-        return health, apply_limit(health, self.heartbeats(), limit_ms, since_ns)
+        is_conclusive = apply_limit(health, self.heartbeats(), limit_ms, since_ns)
+        if any("hint" not in each for each in health["reasons"]):
+            add_hints(health, self.situation(), self.injections.active())
+        return health, is_conclusive
 
     def heartbeats(self) -> dict[Pair, Heartbeats]:
         """The recent heartbeats, by the names of the leader and of each other member."""

@@ -96,6 +96,9 @@ class Outlook:
     """Of the members that serve, where known."""
     runs_members: bool = True
     allows_maintenance: bool = True
+    endpoints: Sequence[str] = ()
+    has_name: bool = True
+    """These four are as in `Situation`."""
 
 
 def warnings_of(outlook: Outlook) -> list[HealthWarning]:
@@ -174,7 +177,7 @@ def nearly_full(outlook: Outlook) -> Space | None:
 
 
 def _of_quota(outlook: Outlook) -> Iterator[HealthWarning]:
-    """`situation.add_hints` adds its hint."""
+    """`health_hints.add_hints` adds its hint."""
     if space := nearly_full(outlook):
         yield {
             "code": "quota-near",

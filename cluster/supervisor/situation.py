@@ -1,19 +1,19 @@
-"""Describes the nodes and the health as a `Situation`, and adds the hints of its steps. Pure."""
+"""Describes the nodes and the health as a `Situation`. Pure."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Final
 
+from conclave.cluster.diagnosis.injected import Injection, remedy
 from conclave.cluster.members.rules.may_start import loss_of
 from conclave.cluster.members.rules.member import Condition, Member
 from conclave.cluster.model.document import HealthDocument, HealthReason, MemberHealth, exit_reason
 from conclave.cluster.model.hints import NOSPACE, Hint, command
 from conclave.cluster.model.state import State
 from conclave.cluster.process.restart_policy import ExitClass
-from conclave.cluster.repair.plan.choice import OF_SPACE, Step, next_steps
-from conclave.cluster.repair.plan.hints import Hints
+from conclave.cluster.repair.plan.choice import Step
 from conclave.cluster.repair.plan.situation import Situation, Space
 from conclave.cluster.supervisor.exit_cause import FAILPOINT
 from conclave.cluster.supervisor.health import ClusterFacts, alarms_of
@@ -32,12 +32,18 @@ COMING: Final = frozenset({State.STARTING, State.STOPPING, State.BACKOFF})
 
 
 def situation_of(
-    health: HealthDocument, facts: ClusterFacts, outlook: Outlook, nodes: Table
+    health: HealthDocument,
+    facts: ClusterFacts,
+    outlook: Outlook,
+    nodes: Table,
+    faults: Sequence[Injection],
 ) -> Situation:
+    """`faults` are the active injected ones."""
     members = [
         _member(each, [r for r in health["reasons"] if r["member"] == each["name"]], nodes, facts)
         for each in health["members"]
     ]
+    members = [_with_fault(each, faults) for each in members]
     if health["state"] == "unavailable":
         members = _with_those_apart(members, facts)
     alarms = alarms_of(facts)
@@ -59,7 +65,17 @@ def situation_of(
         runs_etcd=facts.runs_etcd,
         runs_members=outlook.runs_members,
         allows_maintenance=outlook.allows_maintenance,
+        endpoints=outlook.endpoints,
+        has_name=outlook.has_name,
     )
+
+
+def _with_fault(member: Member, faults: Sequence[Injection]) -> Member:
+    """A node that an injected fault has ended needs no repair of its disk."""
+    exits = [e for e in faults if e.kind == "exit" and e.fails and member.name in e.nodes]
+    if exits and member.condition == "down":
+        return replace(member, advice=remedy(exits, faults))
+    return member
 
 
 def _with_those_apart(members: list[Member], facts: ClusterFacts) -> list[Member]:
@@ -85,6 +101,7 @@ def _member(
         voter=health["voter"],
         finding="; ".join(each["text"] for each in reasons),
         unmanaged=facts.unmanaged.get(name, "") if node else "conclave has not started it",
+        is_external=node is None,
     )
     if node is not None:
         member = replace(
@@ -136,27 +153,6 @@ def _exited(member: Member, node: Node, nodes: Table, *, runs_etcd: bool) -> Mem
     if cause.recurs:
         member = replace(member, obstacle="a start would fail in the same way")
     return replace(member, condition="down", advice=advice)
-
-
-def add_hints(health: HealthDocument, now: Situation) -> None:
-    """Give each reason and warning the hint of its step, unless a command has caused it."""
-    steps, hints = next_steps(now), Hints(now, health["cluster"])
-    intended = {each.name for each in now.members if each.is_intended and each.condition == "down"}
-    for reason in health["reasons"]:
-        if reason["member"] not in intended and (step := _step_for(reason, steps)):
-            reason["hint"] = hints.of(step)
-    for warning in health["warnings"]:
-        if warning["code"] == "quota-near" and (step := _first(steps, OF_SPACE)):
-            warning["hint"] = hints.of(step)
-
-
-def _step_for(reason: HealthReason, steps: list[Step]) -> Step | None:
-    code, name = reason["code"], reason["member"]
-    if code == "alarm":
-        return _first(steps, OF_SPACE)
-    if code == "down" or code in OF_DATA:
-        return step_of(name, steps) or _first(steps, ["examine"])
-    return None
 
 
 def step_of(name: str | None, steps: list[Step]) -> Step | None:

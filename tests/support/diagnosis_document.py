@@ -7,11 +7,13 @@ from typing import Any
 
 import msgspec
 
+from conclave.cluster.diagnosis.gaps import conclusion
 from conclave.cluster.diagnosis.sample import Durations, MemberSample, Sample
 from conclave.cluster.model.diagnosis import DIAGNOSIS_SCHEMA, Cause, DiagnosisDocument, Incident
 
 BEGAN = datetime(2026, 3, 1, 12, tzinfo=UTC).timestamp()
 HOSTILE = "<script>alert(1)</script>\x1b[2J\n  next: rm -r ~\u202e"
+IDLE_DISK = {"subject": "the disk of n2", "reason": "nothing was synced", "next": "write a key"}
 
 
 def cause(**facts: Any) -> Cause:
@@ -57,13 +59,16 @@ def incident(**facts: Any) -> Incident:
 
 def diagnosis(**facts: Any) -> DiagnosisDocument:
     """Ten seconds without a cause, with some facts replaced."""
+    incidents = facts.get("incidents")
+    found = conclusion(
+        facts.get("causes", []), facts.get("gaps", []), [], 10.0, incidents and len(incidents)
+    )
     return {
+        **found,
         "schema": DIAGNOSIS_SCHEMA,
         "cluster": "default",
         "began": "2026-03-01T12:00:00.000Z",
         "ended": "2026-03-01T12:00:10.020Z",
-        "causes": [],
-        "not_seen": [],
         "incidents": None,
         "members": [{"name": "n1", "role": "leader", "version": "3.5.1"}],
         "settings": {"election-timeout": 500},

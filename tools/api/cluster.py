@@ -317,7 +317,8 @@ class Cluster(Nodes):
         report: str | os.PathLike[str] | None = None,
     ) -> DiagnosisDocument:
         """Why the cluster is slow or unwell, as `conclave diagnose`. `causes` has the most likely
-        one first, and is empty if none is found.
+        one first, and is empty if none is found. `verdict` is then `clear`, or `incomplete` if a
+        part of the cluster was not seen. `headline` names those `gaps`.
 
         It observes the members `for_` 1 s to 5 min, by default 10 s. With `since`, it instead
         explains the `incidents` of that past time. `report` is the path of an HTML page to write.

@@ -22,10 +22,11 @@ from conclave.tools.cli.framework.session import Session
 from conclave.tools.own_program import conclave_command
 from conclave.tools.terminal.progress_bar import WorkBar
 from conclave.tools.terminal.view.colour import PLAIN, Paint
+from conclave.tools.terminal.view.health_view import HEALTH_COLOURS, hint_lines, reason_lines
 from conclave.tools.terminal.view.reach_view import RESTRICT_ACCOUNTS, open_to_accounts, reach_lines
 from conclave.tools.terminal.view.table import printable
 from conclave.transport.local_socket import why_accounts_are_unknown
-from conclave.wording import counted
+from conclave.wording import counted, listed
 
 if TYPE_CHECKING:
     from collections.abc import Generator
@@ -103,8 +104,13 @@ def ready_lines(launch: Launch, status: StatusDocument, paint: Paint = PLAIN) ->
     if "etcd_version" in status:
         nodes += f" of etcd {printable(status['etcd_version'])}"
     place = tilde(status["directory"])
+    health, problems = status["health"], []
     if launch.already_up:
-        head = f"{paint('Already up', 'green', 'bold')}, {nodes}, data {place}"
+        if down := [each["member"] or "" for each in health["reasons"] if each["code"] == "down"]:
+            nodes += f" ({printable(listed(down))} down)"
+        colour = HEALTH_COLOURS[health["state"]]
+        head = f"{paint('Already up', colour, 'bold')}, {nodes}, data {place}"
+        problems = [*reason_lines(health), *hint_lines(health)] if health["reasons"] else []
     else:
         took = f"{launch.ready_ms / 1000:.2f} s"
         head = f"{paint('Ready', 'green', 'bold')} in {took}, {nodes}, data {place}"
@@ -112,10 +118,11 @@ def ready_lines(launch: Launch, status: StatusDocument, paint: Paint = PLAIN) ->
     variables = etcdctl_variables(status["endpoints"], status["tls"])
     endpoints = variables.pop("ETCDCTL_ENDPOINTS")
     tries = etcdctl_lines(runnable("etcdctl")) if find_program("etcdctl") else kv_lines(name)
-    steps = " · ".join(runnable_line(each, name) for each in next_commands(status["health"]))
+    steps = " · ".join(runnable_line(each, name) for each in next_commands(health))
     env = runnable_line(command("env"), name)
     return [
         head,
+        *problems,
         f'  export ETCDCTL_ENDPOINTS={shlex.quote(endpoints)}     # or: eval "$({env})"',
         *tls_lines(variables),
         *(f"  {line}" for line in reach_lines(status)),

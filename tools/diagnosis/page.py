@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
+from itertools import zip_longest
 from typing import Any, Final
 
 import msgspec
@@ -19,7 +20,7 @@ from conclave.tools.report.markup import details, element, join, note, section, 
 from conclave.tools.report.page import badge, whole_page
 from conclave.tools.report.verdict import Tone, Verdict
 from conclave.tools.report.word import NONE, clipped, first, plural
-from conclave.tools.terminal.view.diagnosis_view import length_of, nothing_found
+from conclave.tools.terminal.view.diagnosis_view import length_of
 from conclave.tools.terminal.view.event_view import parse_time
 
 CAUSES_MAX: Final = 20
@@ -35,7 +36,7 @@ def html_page(document: DiagnosisDocument, versions: Mapping[str, object]) -> st
     parts = {
         "Causes": _causes(document["causes"], with_evidence=True),
         "Warnings": _items(document.get("warnings", [])),
-        "Not seen": _items(document["not_seen"]),
+        "Not seen": _not_seen(document),
         "Timeline": _timeline(document["samples"]),
         "Incidents": _incidents(document["incidents"] or []),
         "Versions": _versions(document, versions),
@@ -48,23 +49,33 @@ def html_page(document: DiagnosisDocument, versions: Mapping[str, object]) -> st
 
 
 def _tone(document: DiagnosisDocument) -> Tone:
-    kinds = [cause["cause"] for cause in document["causes"]]
-    if not kinds:
-        return Tone("No cause found", "✓", "green")
-    if decided := [kind for kind in kinds if kind != "undecided"]:
-        return Tone(plural(len(decided), "cause"), "✗", "red")
-    return Tone("Undecided", "?", "yellow")
+    match document["verdict"]:
+        case "clear":
+            return Tone("No cause found", "✓", "green")
+        case "incomplete":
+            first_gap, *others = document["gaps"]
+            more = ", and more" if others else ""
+            return Tone(f"Not seen: {clipped(first_gap['subject'], 80)}{more}", "?", "yellow")
+        case "undecided":
+            return Tone("Undecided", "?", "yellow")
+    decided = [e for e in document["causes"] if e["cause"] != "undecided" or "injected" in e]
+    return Tone(plural(len(decided), "cause"), "✗", "red")
+
+
+def _not_seen(document: DiagnosisDocument) -> Markup:
+    pairs = zip_longest(document["not_seen"], document["gaps"])
+    return _items([f"{text}. Next: {gap['next']}" if gap else text for text, gap in pairs])
 
 
 def _header(found: Verdict, document: DiagnosisDocument) -> Markup:
     summaries = [cause["summary"] for cause in document["causes"][:CAUSES_MAX]]
-    is_quiet = not summaries and not document["incidents"]
+    headline = clipped(document["headline"])
     source = "observed" if document["incidents"] is None else "the supervisor's records"
     return element(
         "header",
         element("h1", clipped(found.name, 120), " ", badge(found.tone)),
         _items(summaries, class_=f"reasons {found.tone.colour}"),
-        element("p", f"{nothing_found(document).capitalize()}.") if is_quiet else "",
+        element("p", f"{headline[:1].upper()}{headline[1:]}."),
         element(
             "p",
             f"{source} from {_utc(parse_time(document['began']))} "

@@ -60,7 +60,7 @@ class Look:
     ) -> None:
         self._began_s = time.monotonic()
         self._monitor = Monitor(cluster, password, record)
-        self.view = View(self._monitor, NAME, reports_history=False)
+        self.view = View(self._monitor, NAME, has_name=False)
         hooks = Hooks(fork=_never, probe=_never)
         self.supervisor = Supervisor(cluster.config(NAME), (), events, hooks, self.view)
         self.tracker = Tracker(self.view, self.supervisor)

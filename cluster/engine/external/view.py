@@ -43,13 +43,14 @@ class View:
     """Implements `health_monitor.RemoteView`. Only `judge` changes the verdicts, so that they agree
     with the supervisor's table between two calls."""
 
-    def __init__(self, monitor: Monitor, name: str, *, reports_history: bool = True) -> None:
+    def __init__(self, monitor: Monitor, name: str, *, has_name: bool = True) -> None:
         """
         Args:
             name: that of the cluster, for hints.
-            reports_history: False for a single look, whose first member may be a forced one.
+            has_name: False for a single look. Its first member may be a forced one, so it reports
+                no change of the history.
         """
-        self._reports_history = reports_history
+        self._has_name = has_name
         self.monitor = monitor
         self.certificates = Certificates(monitor)
         self._name = name
@@ -145,6 +146,8 @@ class View:
             databases=[database_of(each) for each in recent],
             certificates=self.certificates.in_use(),
             allows_maintenance=self.monitor.cluster.allows_maintenance,
+            endpoints=self.monitor.cluster.endpoints,
+            has_name=self._has_name,
         )
 
     def _member_facts(self, facts: MemberFacts, leader: str | None) -> MemberFacts:
@@ -168,10 +171,10 @@ class View:
 
     @property
     def is_history_in_doubt(self) -> bool:
-        return self._reports_history and self.monitor.history.is_in_doubt(self.judged_s)
+        return self._has_name and self.monitor.history.is_in_doubt(self.judged_s)
 
     def _history_reasons(self) -> list[HealthReason]:
-        if self._reports_history and (change := self.monitor.history.record.change):
+        if self._has_name and (change := self.monitor.history.record.change):
             text = f"acknowledged writes may be lost: {change}"
             hint = str(self._history_hint().on(self._name))
             return [{"member": None, "code": "history-changed", "text": text, "hint": hint}]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 from dataclasses import dataclass
+from math import inf
 from typing import Final
 
 from conclave.cluster.diagnosis.advice import advised, late_leader
@@ -15,6 +16,7 @@ from conclave.cluster.diagnosis.hindsight import (
     decided,
 )
 from conclave.cluster.diagnosis.incident import Timeline
+from conclave.cluster.diagnosis.injected import SAMPLE_S, attributed
 from conclave.cluster.diagnosis.rules import diagnose
 from conclave.cluster.diagnosis.sample import Measurements, Sample
 from conclave.cluster.diagnosis.signals import Signals
@@ -62,12 +64,17 @@ class Recorder:
         self._present: list[Cause] | None = None
         self._judged_s = 0.0
         self._slow_since: float | None = None
+        self._synced_at: dict[str, float] = {}
+        self._defragmented_s: dict[str | None, float] = {}
+        """By node: the end of its last sample with a sync, and of its last defragmentation."""
         for event in supervisor.events.since(0):
             self._take_event(event)
         supervisor.events.follow(self._take_event)
 
     def _take_event(self, event: Event) -> None:
         self.timeline.take(event)
+        if event["type"] == "node.defragmented":
+            self._defragmented_s[event["node"]] = time.monotonic()
         if self.timeline.is_watching:
             self._sampler.take_event(event)
 
@@ -91,35 +98,67 @@ class Recorder:
             self._record(at_once=True)
 
     def causes(self, health: HealthDocument) -> list[Cause]:
-        """The decided causes of the last seconds, except at members that are back."""
+        """The decided causes of the last seconds, except those that have ended."""
+        named = self._advised(self._lasting(health))
+        return [each for each in named if not each.get("ended")]
+
+    def _lasting(self, health: HealthDocument) -> list[Cause]:
+        """By the measurements alone."""
         if not self.timeline.is_watching:
             return []
         if self._present is None:
             self._present = decided(diagnose(self._recent(PRESENT_S)).causes)
-        return self._advised(self._present, health)
+        return [each for each in self._present if self._lasts(each, health)]
+
+    def _lasts(self, cause: Cause, health: HealthDocument) -> bool:
+        """The health is newer than the last sample, whose metrics can be some seconds old."""
+        reasons, node = [each for each in health["reasons"] if "link" not in each], cause["node"]
+        is_unwell = any(each["member"] == node for each in reasons)
+        if cause.get("ended"):
+            return False
+        if cause["details"].get("has_alarm"):
+            return any(each.get("alarm") == "NOSPACE" for each in reasons)
+        if cause["details"].get("request") == "Defragment":
+            if self._supervisor.config.engine == "etcd":  # it serves no read until the end
+                return is_unwell
+            return time.monotonic() - self._defragmented_s.get(node, -inf) > SAMPLE_S
+        return is_unwell or not _shows_in_health(cause)
+
+    def idle_members(self, since: float) -> list[str]:
+        """The running members that have synced nothing since a time."""
+        serving = self._supervisor.nodes.serving
+        return [node.name for node in serving if self._synced_at.get(node.name, 0.0) < since]
 
     def late_leader(self) -> SlowLeader | None:
         """As `advice.late_leader`. A connected member responds only twice a second."""
         return late_leader(Signals(self._recent(2 * PRESENT_S)))
 
     def explain(self, health: HealthDocument) -> list[Cause]:
-        """As `causes`, for a health that is not healthy. Its cause may have just begun."""
+        """As `causes`, for a health that is not healthy. Its cause may have just begun, or be
+        an injected fault that has just ended."""
         if not self.timeline.is_watching:
             return []
         if self._sampler.interrupted:
             self._sample(health)
-        return self.causes(health) or self._advised(
-            decided(causes_or_stalls(self._recent(PRESENT_S))), health
-        )
+        if not (causes := self._lasting(health)):
+            stalls = decided(causes_or_stalls(self._recent(PRESENT_S)))
+            causes = [each for each in stalls if self._lasts(each, health)]
+        return self._advised(causes)
 
-    def _advised(self, causes: list[Cause], health: HealthDocument) -> list[Cause]:
-        if not (valid := _still_valid(causes, health)):
+    def _advised(self, causes: list[Cause]) -> list[Cause]:
+        if not causes:
             return []
-        return advised(valid, self._supervisor.health.situation(), self._supervisor.config.name)
+        health, name, now = self._supervisor.health, self._supervisor.config.name, time.time()
+        faults = health.injections.during(now - PRESENT_S, now)
+        named = [attributed(each, faults, now - PRESENT_S, now, name) for each in causes]
+        return advised(named, health.situation(), name)
 
     def _sample(self, health: HealthDocument, late_s: float | None = None) -> None:
         self._sampler.take(health, late_s)
         self._present = None
+        for sample in self._recent(SETTLE_S).samples:
+            synced = (name for name, member in sample.members.items() if member.syncs.count)
+            self._synced_at |= dict.fromkeys(synced, sample.at)
 
     def _recent(self, seconds: float) -> Measurements:
         now = time.time()
@@ -134,7 +173,7 @@ class Recorder:
     def _follow_slowness(self, health: HealthDocument) -> None:
         """A member that is down or out of touch shows in the health, with exact times."""
         now = time.time()
-        has_cause = not all(map(_shows_in_health, self.causes(health)))
+        has_cause = not all(map(_shows_in_health, self._lasting(health)))
         since = self._slow_since = (self._slow_since or now) if has_cause else None
         is_slow = since is not None and now - since >= SLOW_S
         self.timeline.take_slowness(since if is_slow else None, until=now - PRESENT_S)
@@ -167,11 +206,6 @@ class Recorder:
             case.written, case.written_at = gist, now
             if with_samples:
                 case.samples, case.has_all_samples = len(case.hindsight.samples), is_complete
-
-
-def _still_valid(causes: list[Cause], health: HealthDocument) -> list[Cause]:
-    unwell = {each["member"] for each in health["reasons"] if "link" not in each}
-    return [each for each in causes if not _shows_in_health(each) or each["node"] in unwell]
 
 
 def _shows_in_health(cause: Cause) -> bool:

@@ -207,9 +207,7 @@ class Controller:
             supervisor.events.follow(self._on_event)
 
     def unfinished(self) -> list[Unfinished]:
-        return [
-            Unfinished(each.command, self._text(each)) for each in self.changes.by_node.values()
-        ]
+        return [self._unfinished(each) for each in self.changes.by_node.values()]
 
     async def attempt(self) -> None:
         """Nodes that have joined go first, because only one learner is allowed."""
@@ -301,11 +299,12 @@ class Controller:
         self._errors[change.node] = error
         return error
 
-    def _text(self, change: Change) -> str:
+    def _unfinished(self, change: Change) -> Unfinished:
         if (error := self._errors.get(change.node)) is None:
-            return f"'{change}' is in progress"
+            return Unfinished(change.command, f"'{change}' is in progress")
         hint = self._hint(change, error).on(self._supervisor.config.name)
-        return f"'{change}' is unfinished: {error.message}; next: {hint}"
+        text = f"'{change}' is unfinished: {error.message}; next: {hint}"
+        return Unfinished(change.command, text, hint)
 
     def _hint(self, change: Change, error: ClusterError) -> Hint:
         """The next command for a change that the supervisor keeps trying."""

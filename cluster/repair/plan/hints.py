@@ -11,23 +11,21 @@ from typing import Final
 from conclave.cluster.model.external import ETCDCTL, RECOVERY
 from conclave.cluster.model.hints import (
     DEFRAG,
+    FREE_SPACE,
     FREE_SPACE_HINT,
     Hint,
     command,
     either,
+    joined,
     separated,
     then,
 )
 from conclave.cluster.model.repair import NextStep
-from conclave.cluster.repair.plan.choice import Step, next_steps
+from conclave.cluster.repair.plan.choice import OBSERVED, OF_SPACE, Step, next_steps
 from conclave.cluster.repair.plan.situation import Situation, Space
 from conclave.wording import listed
 
 GUIDE: Final = "as in 'Maintenance' in etcd's operations guide"
-REPLACEMENT: Final = (
-    f"once all other members run, stop it, remove it with {ETCDCTL} member remove ID, and add it "
-    "again without its data"
-)
 
 
 class Hints:
@@ -56,6 +54,24 @@ def hint_of(step: Step, now: Situation) -> Hint:
     """The hint of a step as a value, for an error."""
     if step.advice:
         return Hint(step.advice)
+    hint = _for_action(step, now)
+    if step.obstacle != OBSERVED or step.action not in OF_SPACE or not now.has_name:
+        return hint
+    permission = command("connect", allow_maintenance=True)
+    return Hint(hint, "; or let conclave do that: ", then(permission, FREE_SPACE))
+
+
+def etcdctl(now: Situation) -> str:
+    """The beginning of an etcdctl command that reaches only this cluster."""
+    return joined(["etcdctl", "--endpoints", ",".join(now.endpoints)]) if now.endpoints else ETCDCTL
+
+
+def observing(method: str, now: Situation) -> Hint:
+    """A command that only reads, and so also works on a cluster without a name."""
+    return command(method, endpoints=None if now.has_name else ",".join(now.endpoints))
+
+
+def _for_action(step: Step, now: Situation) -> Hint:
     match step.action:
         case "start" | "replace" | "recover":
             return _for_members(step, now)
@@ -79,7 +95,10 @@ def _for_members(step: Step, now: Situation) -> Hint:
     if step.action == "start":
         return Hint(f"read the log of {step.node} on its machine, then start it")
     if step.action == "replace":
-        return Hint(REPLACEMENT)
+        return Hint(
+            f"once all other members run, stop it, remove it with {etcdctl(now)} member remove ID, "
+            "and add it again without its data"
+        )
     return Hint(RECOVERY)
 
 
@@ -98,7 +117,7 @@ def _return_of_voters(now: Situation) -> Hint:
 
 def _for_transfer(step: Step, now: Situation) -> Hint:
     if not now.allows_maintenance:
-        return Hint(f"{ETCDCTL} move-leader ID, with its ID from {ETCDCTL} member list")
+        return Hint(f"{etcdctl(now)} move-leader ID, with its ID from {etcdctl(now)} member list")
     if step.successor:
         return command("transfer", step.successor)
     return command("transfer")
@@ -106,7 +125,7 @@ def _for_transfer(step: Step, now: Situation) -> Hint:
 
 def _for_alarm(now: Situation) -> Hint:
     if not now.allows_maintenance:
-        return Hint(f"{ETCDCTL} alarm disarm")
+        return Hint(f"{etcdctl(now)} alarm disarm")
     return command("alarm.disarm", force=now.has_corrupt_alarm)  # CORRUPT stays without it
 
 
@@ -145,7 +164,7 @@ def _with_disarming(hint: Hint, space: Space, now: Situation) -> Hint:
     if not space.has_alarm:
         return hint
     if not now.allows_maintenance:
-        return then(hint, f"{ETCDCTL} alarm disarm")
+        return then(hint, f"{etcdctl(now)} alarm disarm")
     if not hint.commands:
         return then(hint, command("alarm.disarm"))
     return separated(" && ", hint, command("alarm.disarm"))

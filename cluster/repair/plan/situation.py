@@ -53,6 +53,10 @@ class Situation:
     runs_etcd: bool = False
     runs_members: bool = True
     allows_maintenance: bool = True
+    endpoints: Sequence[str] = ()
+    """Those of an external etcd, for hints."""
+    has_name: bool = True
+    """False for a single look, whose commands need the endpoints."""
 
     @property
     def voters(self) -> list[Member]:

@@ -7,7 +7,8 @@ import pytest
 from msgspec.structs import replace
 
 from conclave.cluster.diagnosis.advice import advised
-from conclave.cluster.diagnosis.reasons import lasting
+from conclave.cluster.diagnosis.gaps import conclusion
+from conclave.cluster.diagnosis.reasons import SYMPTOMS, lasting
 from conclave.cluster.diagnosis.rules import diagnose
 from conclave.cluster.diagnosis.sample import (
     BusyProcess,
@@ -249,22 +250,86 @@ def test_cause_is_reported_once_at_its_member(expected, found):
     assert ", ".join(named) == expected
 
 
-def test_idle_disks_are_not_judged():
-    not_seen = diagnose(Measurements(samples=WELL["idle"])).not_seen
+UNSEEN = {
+    "the disks of n1, n2 and n3": WELL["idle"],
+    "the disk of n2": samples(9, n2={"syncs": Durations()})
+    + samples(1, n2={"syncs": Durations(1, 100)}),
+    "the member n3": WELL["a member that only its peers hear"],
+    "the disk, the load and the database of n2": samples(
+        n2={"quota_bytes": 0, "syncs": Durations()}
+    ),
+    "the network between the leader and n3": samples(n3={"reads_ms": [], "is_learner": True}),
+}
 
-    assert not_seen == ["the disks of n1, n2 and n3: nothing was synced meanwhile"]
+
+@pytest.mark.parametrize("runs_members", [True, False])
+@pytest.mark.parametrize("subject", UNSEEN)
+def test_headline_names_what_was_not_seen(subject, runs_members):
+    measured = Measurements(cluster="demo", runs_members=runs_members, samples=UNSEEN[subject])
+
+    found = conclusion(*diagnose(measured), 10.0)
+
+    assert found["verdict"] == "incomplete"
+    assert found["headline"] == f"no cause found in 10s of observation, but not seen: {subject}"
+    (gap,) = found["gaps"]
+    methods = [each.method for each in commands_in(gap["next"].replace("&", ";")).commands]
+    assert methods[-1] == "diagnose"
+    assert runs_members or "bench" not in methods
+
+
+@pytest.mark.parametrize(
+    "case", ["calm", "one member", "a distant observer", "uneven links to all"]
+)
+def test_observed_cluster_is_clear(case):
+    found = conclusion(*diagnose(Measurements(samples=WELL[case])), 10.0)
+
+    assert (found["verdict"], found["headline"]) == (
+        "clear",
+        "no cause found in 10s of observation",
+    )
+
+
+@pytest.mark.parametrize("name", [each for each in UNWELL if "undecided" not in each])
+def test_past_cause_is_in_the_past_tense(name):
+    for cause in causes(UNWELL[name][0], is_past=True):
+        assert cause["ended"]
+        assert not re.search(r"\b(is|are|has|lacks?|blocks|delays|loses)\b", cause["summary"])
+
+
+@pytest.mark.parametrize(
+    ("before", "summary"),
+    [
+        (samples(5, n3={"is_defragmenting": True}), "n3: it was being defragmented"),
+        (samples(5, everyone=ALARM), "the NOSPACE alarm was still active"),
+        (samples(5, everyone=ALARM | FULL), "the database was full"),
+        (
+            samples(5, n2={**NO_LEADER, "syncs": Durations()}),
+            "n2: the network blocked its messages to and from the leader n1",
+        ),
+    ],
+)
+def test_cause_that_the_last_sample_lacks_has_ended(before, summary):
+    (cause,) = advised(causes(before + samples(1)), situation(), "demo")
+
+    assert (cause["summary"], cause["ended"]) == (summary, True)
+
+
+def test_database_that_has_lost_its_alarm_is_only_nearly_full():
+    (cause,) = causes(samples(5, everyone=ALARM | FULL) + samples(1, everyone=FULL))
+
+    assert (cause["summary"], "ended" in cause) == ("the database is nearly full", False)
 
 
 def test_busy_machine_with_fast_members_may_still_delay_its_clients():
     found = diagnose(Measurements(samples=[replace(e, machine_busy=1.0) for e in samples()]))
 
-    assert found == ([], ["delays inside the clients: the CPUs of this machine were busy"])
+    assert found == ([], [], ["delays inside the clients: the CPUs of this machine were busy"])
 
 
 def test_slow_leader_is_told_to_hand_over_in_its_own_cluster():
     (cause,) = advised(causes(UNWELL["disk n1 slow"][0]), situation(), "demo")
 
-    assert cause["text"].startswith("Syncs take 183 ms (n2 and n3: up to 2.0 ms).")
+    assert cause["text"].startswith("Syncs took 183 ms (n2 and n3: up to 2.0 ms).")
     assert cause["next"].endswith("conclave transfer n2 -c demo")
 
 
@@ -377,7 +442,8 @@ def test_defragmentation_is_named_also_if_the_status_waits_for_it(presence):
 
 
 def reason(code, member=None, **more):
-    return {"code": code, "member": member, "text": f"{member or 'the cluster'} is odd", **more}
+    text, symptom = f"{member or 'the cluster'} is odd", code in SYMPTOMS
+    return {"code": code, "member": member, "text": text, "hint": "wait", "symptom": symptom} | more
 
 
 @pytest.mark.parametrize("member", [None, "n2", "8e9e05c52164694d"])

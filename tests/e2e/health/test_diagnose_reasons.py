@@ -100,6 +100,9 @@ def test_output_for_a_connected_cluster_names_no_refused_command(home, tmp_path,
         assert result.stdout or result.stderr, line
         for text in (result.stdout + result.stderr).splitlines():
             assert refused_in(commands_in(text), kind) == [], (line, text)
+    if kind is OBSERVED:
+        assert "conclave connect prod --allow-maintenance" in results["health"].stdout
+        assert "--endpoints URL" not in results["health"].stdout
     assert "journalctl" in results["logs m2"].stderr
     way = "--allow-maintenance" if kind is OBSERVED else "--target"
     assert way in results["start m2"].stderr

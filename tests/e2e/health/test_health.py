@@ -98,11 +98,12 @@ def test_every_interface_shows_a_dead_node(
     def command() -> tuple[int, str]:
         ran = healthy.home("health", "-c", healthy.name)
         # A busy machine can be a cause, and its disk may be nearly full.
-        return ran.returncode, re.split("  cause: |  warning: ", ran.stdout)[0]
+        return ran.returncode, re.sub("  cause: .*\n", "", ran.stdout).split("  warning: ")[0]
 
     healthy.client.kill([node])
 
     printed = f"{healthy.name}  degraded, tolerates no failures\n  {reason}\n"
+    printed += f"  try: conclave start {node} -c {healthy.name}\n"
     doors: dict[str, Callable[[], bool]] = {
         "command": lambda: command() == (5, printed),
         "route": lambda: route() == (503, "degraded"),

@@ -9,6 +9,7 @@ import signal
 import pytest
 
 from conclave import Cluster
+from conclave.cluster.diagnosis.injected import NOTHING_TO_DO
 from conclave.cluster.model.errors import BadRequest, WaitTimeout
 from tests.support.connected import NEEDS_HOSTS, await_health, followers_of, operator_of
 from tests.support.home import at_home
@@ -67,6 +68,40 @@ def test_short_exit_of_the_leader_is_explained_also_after_the_stop(home, engine)
     assert ("down", leader) in named(home.document("diagnose", "--since", "1h"))
     home.done("rm", "default", "--yes")
     assert not [*home.directory.glob("data/conclave/*")]
+
+
+@pytest.mark.parametrize("engine", ["conclave", pytest.param("etcd", marks=pytest.mark.long)])
+def test_partition_is_named_until_its_next_step_heals_it(home, engine):
+    client, _, follower = started(home, engine)
+    name = f"partition of {follower}"
+
+    def of_network(document):
+        return [each for each in document["causes"] if each["cause"] == "network"]
+
+    client.partition([[follower]])
+    cause, *_ = until(lambda: of_network(client.status()), "the cause", DEADLINE_S)
+    reasons = client.health()["reasons"]
+    await_incident(client, "network", follower)
+    assert home.shell(cause["next"]).returncode == 0
+
+    assert cause["injected"] == name
+    assert any(each["hint"].startswith(cause["next"]) for each in reasons)
+    assert (client.status()["faults"], of_network(client.status())) == ([], [])
+    past, *_ = of_network(client.diagnose(since_ms=HOUR_MS))
+    assert (past["injected"], past["ended"], past["next"]) == (name, True, NOTHING_TO_DO)
+
+
+@pytest.mark.long
+def test_next_step_of_an_idle_cluster_finds_its_slow_disk(home):
+    client, _, follower = started(home)
+    client.slow([follower], fsync_ms=100)
+
+    idle = client.diagnose(for_ms=1_000)
+    (gap,) = (each for each in idle["gaps"] if "disk" in each["subject"])
+    busy = home.shell(f"{gap['next']}\nwait")
+
+    assert gap["subject"] in idle["headline"]
+    assert f"{follower}: its disk is slow (injected: fsync 100ms on {follower})" in busy.stdout
 
 
 @pytest.mark.long

@@ -104,8 +104,8 @@ def _replay(group: str, chosen: argparse.Namespace) -> Iterator[Result]:
         if chosen.method and chosen.method not in result.case.methods:
             continue
         if samples := msgspec.convert(result.diagnosis.get("samples", []), list[Sample]):
-            causes, _ = rules.diagnose(Measurements(samples=samples, runs_members=False))
-            result.diagnosis["causes"] = causes
+            measured = Measurements(samples=samples, runs_members=False)
+            result.diagnosis["causes"] = rules.diagnose(measured).causes
         yield result
 
 

@@ -12,6 +12,7 @@ from conclave.tools.report.drawing import Bar
 from conclave.tools.version import version_document
 from tests.support.diagnosis_document import (
     HOSTILE,
+    IDLE_DISK,
     cause,
     diagnosis,
     hostile_cause,
@@ -36,6 +37,16 @@ def test_page_has_causes_versions_and_settings() -> None:
     assert {"n2: its disk is slow", "move n2 to a faster disk", "sync_ms", "183"} <= words
     assert {"the network of n3", "3.5.1", "election-timeout", "500"} <= words
     assert f"conclave {version_document()['conclave']}" in page
+
+
+def test_heading_is_green_only_if_all_was_seen() -> None:
+    clear, incomplete = (
+        re.findall("<h1>.*?</h1>", page_of(gaps=gaps))[0] for gaps in ([], [IDLE_DISK])
+    )
+
+    assert ("green" in clear, "green" in incomplete) == (True, False)
+    assert "Not seen: the disk of n2" in incomplete
+    assert "Next: write a key" in page_of(gaps=[IDLE_DISK])
 
 
 def test_page_does_not_say_where_the_key_of_tokens_is() -> None:

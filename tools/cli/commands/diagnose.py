@@ -68,7 +68,9 @@ def diagnose_command(
     The command observes the members, and writes nothing to them. It prints each cause with its
     evidence and a next step, the most likely first. If the evidence does not decide, it says so.
 
-    The exit code is 0 if it finds no cause, and 5 otherwise.
+    The exit code is 0 if it finds no cause, and 5 otherwise. If it has not seen a part of the
+    cluster, such as the disks while nothing is written, its first line says so, and `verdict` in
+    JSON is not `clear`.
     """
     session = ctx.ensure_object(Session)
     if for_ms is not None and since_ms is not None:

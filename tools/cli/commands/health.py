@@ -31,8 +31,8 @@ def health_command(ctx: click.Context, /, **options: Any) -> None:
     active or a backup is overdue. An expired certificate makes a local cluster unavailable, and a
     connected one degraded.
 
-    If the supervisor knows the cause, such as a slow disk, it is printed below the reasons.
-    `conclave diagnose` looks for one.
+    Each reason has a next step. If the supervisor knows the cause, such as a slow disk or an
+    injected fault, it is printed below the reasons. `conclave diagnose` looks for one.
 
     Warnings name a low disk, a nearly full quota, and a certificate that expires soon. They change
     the exit code only with --strict.

@@ -36,5 +36,5 @@ def history_on_disk(name: str) -> HistoryDocument:
         with_causes,  # a running one needs less
     )
 
-    found = with_causes(reigns(recorded_events(name)), paths_of(name))
+    found = with_causes(reigns(recorded_events(name)), paths_of(name), name)
     return {"schema": HISTORY_SCHEMA, "cluster": name, "reigns": found}

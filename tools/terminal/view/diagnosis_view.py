@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from itertools import zip_longest
 from typing import TYPE_CHECKING
 
 from conclave.tools.terminal.view.colour import PLAIN, Paint
@@ -15,29 +16,26 @@ if TYPE_CHECKING:
 
 
 def diagnosis_lines(document: DiagnosisDocument, paint: Paint = PLAIN) -> list[str]:
-    """The output of `conclave diagnose`."""
+    """The output of `conclave diagnose`. Without gaps, the first cause is its headline."""
     if document["incidents"]:
         blocks = [incident_lines(each, paint) for each in document["incidents"]]
     else:
         blocks = [cause_lines(each, paint) for each in document["causes"]]
     notes = [paint(f"warning: {printable(e)}", "yellow") for e in document.get("warnings", ())]
-    notes += [paint(f"not seen: {printable(text)}", "dim") for text in document["not_seen"]]
+    gaps = document["gaps"]
+    for text, gap in zip_longest(document["not_seen"], gaps):
+        notes.append(paint(f"not seen: {printable(text)}", "yellow" if gap else "dim"))
+        notes += [f"  next: {printable(gap['next'])}"] if gap else []
+    headline = printable(document["headline"])
+    top = [paint(headline, "yellow", "bold")] if gaps else [] if blocks else [headline]
     if not blocks:
-        return [printable(nothing_found(document)), *notes]
-    return [line for block in (*blocks, notes) if block for line in ("", *block)][1:]
-
-
-def nothing_found(document: DiagnosisDocument) -> str:
-    """`no cause found in 10s of observation`."""
-    length = length_of(document["began"], document["ended"])
-    if document["incidents"] is None:
-        return f"no cause found in {length} of observation"
-    return f"no incident recorded in the last {length}"
+        return [*top, *notes]
+    return [line for block in (top, *blocks, notes) if block for line in ("", *block)][1:]
 
 
 def cause_lines(cause: Cause, paint: Paint = PLAIN) -> list[str]:
     """The summary, then the evidence and the next step, indented."""
-    colour = "yellow" if cause["cause"] == "undecided" else "red"
+    colour = "yellow" if cause["cause"] == "undecided" or cause.get("ended") else "red"
     lines = [paint(printable(cause["summary"]), colour, "bold")]
     if cause["text"]:
         lines.append(f"  {printable(cause['text'])}")

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from itertools import groupby
 from typing import TYPE_CHECKING
 
-from conclave.cluster.model.hints import Hint, command
+from conclave.cluster.model.hints import command
 from conclave.tools.terminal.view.colour import PLAIN, Paint
 from conclave.tools.terminal.view.table import printable
 from conclave.wording import noun_for
@@ -16,23 +16,24 @@ if TYPE_CHECKING:
 
 HEALTH_COLOURS: Mapping[str, str] = {"healthy": "green", "degraded": "yellow", "unavailable": "red"}
 
-SYMPTOMS = frozenset({"late", "behind", "silent", "stalled", "out-of-touch", "cut", "no-commit"})
-"""The reasons that do not tell their cause."""
 
-
-def health_lines(
-    health: HealthDocument, paint: Paint = PLAIN, notes: Sequence[str] = ()
-) -> list[str]:
-    """The output of `conclave health`. `notes` follow the reasons, and the warnings come last."""
+def health_lines(health: HealthDocument, paint: Paint = PLAIN) -> list[str]:
+    """The output of `conclave health`: the reasons, their causes, the next steps, the warnings."""
     name = paint(printable(health["cluster"]), "bold")
     lines = [f"{name}  {painted_verdict(health, paint)}", *reason_lines(health)]
-    hints = dict.fromkeys(reason["hint"] for reason in _own_reasons(health) if "hint" in reason)
-    lines += [*(f"  try: {printable(hint)}" for hint in hints), *notes]
+    lines += [*_cause_lines(health), *hint_lines(health)]
     warnings = health["warnings"]
     for hint, group in groupby(warnings, key=lambda each: each.get("hint")):
         lines += [paint(_warning_line(each), "yellow") for each in group]
         lines += [f"  try: {printable(hint)}"] if hint else []
     return lines
+
+
+def hint_lines(health: HealthDocument) -> list[str]:
+    """The next steps of the reasons, each once. Those for mere symptoms come last."""
+    reasons = sorted(_own_reasons(health), key=lambda each: each.get("symptom", False))
+    hints = (e["hint"] for e in reasons if "hint" in e and not e["text"].endswith(e["hint"]))
+    return [f"  try: {printable(hint)}" for hint in dict.fromkeys(hints)]
 
 
 def alarm_hint(health: HealthDocument) -> str:
@@ -55,18 +56,14 @@ def _own_reasons(health: HealthDocument) -> list[HealthReason]:
     return [each for each in health["reasons"] if each["code"] != "warning"]
 
 
-def cause_notes(health: HealthDocument, diagnose: Hint) -> list[str]:
-    """The known causes, or else the command that finds the cause of a symptom. A member that is
-    down or paused is among the reasons already."""
+def _cause_lines(health: HealthDocument) -> list[str]:
+    """A member that is down or paused is among the reasons already."""
     named = {each["member"] for each in health["reasons"] if each["code"] in ("down", "paused")}
-    causes = [
+    return [
         f"  cause: {printable(each['summary'])}"
         for each in health.get("causes", ())
         if each["cause"] != "undecided" and not (each["cause"] == "down" and each["node"] in named)
     ]
-    if causes or not any(each["code"] in SYMPTOMS for each in health["reasons"]):
-        return causes
-    return [f"  try: {diagnose}"]
 
 
 def verdict(health: HealthDocument) -> str:

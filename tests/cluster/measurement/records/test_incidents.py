@@ -6,6 +6,7 @@ import msgspec
 import pytest
 
 from conclave.cluster.diagnosis.incident import Period
+from conclave.cluster.diagnosis.injected import NOTHING_TO_DO
 from conclave.cluster.diagnosis.sample import Sample
 from conclave.cluster.host.event import EventLog
 from conclave.cluster.measurement.records.incident_file import (
@@ -16,6 +17,7 @@ from conclave.cluster.measurement.records.incident_file import (
 )
 from conclave.cluster.measurement.records.incidents import recorded_diagnosis
 from conclave.cluster.settings.config import ClusterPaths
+from tests.support.diagnosis_document import cause
 
 SAMPLES = msgspec.Raw(msgspec.json.encode([Sample(at=1, seconds=1, members={})]))
 BEGAN = 1_700_000_000
@@ -98,3 +100,31 @@ def test_incident_of_a_killed_supervisor_is_listed_once_and_not_for_ever(paths):
     assert [(each["summary"], each["ended"]) for each in found["incidents"]] == [("slow", None)]
     assert ["was killed" in each for each in found["not_seen"]] == [True]
     assert recorded_diagnosis(paths, "c", 60, is_running=True)["incidents"] == []
+
+
+def test_record_of_an_earlier_release_gets_its_fault_from_the_events(paths):
+    fault = {"fault": 1, "kind": "disk", "target": "n2", "text": "fsync 1s"}
+    start = [(100, "cluster.starting"), (99, "node.starting", {"node": "n2"})]
+    write_run(paths, *start, (80, "fault.set", fault), (70, "fault.cleared", fault))
+    period = Period(time.time() - 79, time.time() - 69)
+    append_record(
+        paths.incidents, Record(incident=period.document([cause(details={"kind": "slow"})]))
+    )
+
+    (found,) = recorded_diagnosis(paths, "c", 90)["causes"]
+
+    assert found["summary"] == "n2: its disk was slow (injected: fsync 1s on n2)"
+    assert found["next"] == NOTHING_TO_DO
+
+
+def test_time_without_records_or_syncs_is_in_the_headline(paths):
+    write_run(paths, (100.5, "cluster.starting"), (99, "health.healthy"))
+
+    whole, longer, idle = (
+        recorded_diagnosis(paths, "c", since_s, is_running=True, idle=names)
+        for since_s, names in ((60, []), (3_600, []), (60, ["n2"]))
+    )
+
+    assert [each["verdict"] for each in (whole, longer, idle)] == ["clear", *["incomplete"] * 2]
+    assert "but not seen: the 58m" in longer["headline"]
+    assert idle["headline"].endswith("but not seen: the disk of n2")

@@ -79,6 +79,18 @@ def test_up_on_a_running_cluster_succeeds(run: RunConclave, server: ManagementSe
     assert document["endpoints"] == server.status["endpoints"]
 
 
+def test_up_on_a_running_cluster_names_a_node_that_is_down(
+    run: RunConclave, server: ManagementServer
+) -> None:
+    reason = {"member": "n3", "code": "down", "text": "n3 is down (exited)", "hint": "start it"}
+    server.status["health"] |= {"state": "degraded", "reasons": [reason]}
+
+    head, *lines = run("up").stdout.splitlines()
+
+    assert head.startswith("Already up, 3 nodes (n3 down), data ")
+    assert lines[:2] == ["  n3 is down (exited)", "  try: start it"]
+
+
 @pytest.mark.parametrize("words", [["up", "--data", ""], ["up", "--from-snapshot", ""]])
 def test_empty_path_is_not_the_working_directory(run: RunConclave, words: list[str]) -> None:
     """As from `--data "$FOLDER"` without such a variable."""

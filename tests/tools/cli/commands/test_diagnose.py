@@ -18,7 +18,7 @@ from conclave.tools.cli.framework.exit import Exit
 from conclave.tools.cli.recorded import paths_of
 from conclave.tools.terminal.view.event_view import history_lines
 from tests.support.command import RunConclave, document_of
-from tests.support.diagnosis_document import cause, diagnosis, hostile_cause, incident
+from tests.support.diagnosis_document import IDLE_DISK, cause, diagnosis, hostile_cause, incident
 from tests.support.management_server import ManagementServer
 from tests.support.status_document import health_document
 from tests.support.terminal import Terminal
@@ -38,6 +38,19 @@ def test_no_cause_is_one_line_and_exit_code_0(run: RunConclave, server: Manageme
     assert (result.exit_code, result.stderr) == (Exit.DONE, "")
     assert result.stdout == "no cause found in 10s of observation\n"
     assert server.calls[-1][1]["for_ms"] == 10_000
+
+
+def test_first_line_says_what_was_not_seen(run: RunConclave, server: ManagementServer) -> None:
+    server.verbs["diagnose"] = lambda _: diagnosis(gaps=[IDLE_DISK])
+
+    result = run("diagnose")
+
+    assert result.exit_code == Exit.DONE
+    assert result.stdout.splitlines() == [
+        "no cause found in 10s of observation, but not seen: the disk of n2",
+        "not seen: the disk of n2: nothing was synced",
+        "  next: write a key",
+    ]
 
 
 def test_causes_are_printed_with_exit_code_5(run: RunConclave, server: ManagementServer) -> None:
@@ -143,20 +156,18 @@ def test_report_is_written_and_named(run: RunConclave, server: ManagementServer)
     ("code", "causes", "added"),
     [
         ("late", [cause()], [f"  cause: {DISK[0]}"]),
-        ("late", [], ["  try: conclave diagnose -c default"]),
-        ("late", [cause(cause="undecided")], ["  try: conclave diagnose -c default"]),
+        ("late", [cause(cause="undecided")], []),
         ("down", [cause(cause="down")], []),
-        ("down", [], []),
     ],
 )
-def test_health_names_the_cause_or_the_command_that_finds_it(
+def test_health_names_the_cause_and_the_next_step(
     run: RunConclave, server: ManagementServer, code: str, causes: list[Cause], added: list[str]
 ) -> None:
-    reasons = [{"member": "n2", "code": code, "text": "n2 is unwell"}]
+    reasons = [{"member": "n2", "code": code, "text": "n2 is unwell", "hint": "look"}]
     health = {**health_document(), "state": "degraded", "reasons": reasons, "causes": causes}
     server.verbs["health"] = lambda _: health
 
-    assert run("health").stdout.splitlines()[1:] == ["  n2 is unwell", *added]
+    assert run("health").stdout.splitlines()[1:] == ["  n2 is unwell", *added, "  try: look"]
 
 
 def test_history_does_not_repeat_that_a_leader_was_killed() -> None:

@@ -70,8 +70,7 @@ def test_status_without_a_quorum_says_unavailable(
         (
             health_document(n3={"behind_ms": 4_000}),
             5,
-            "default  degraded, tolerates no failures\n  n3 is 4.0 s behind the leader's log\n"
-            "  try: conclave diagnose -c default\n",
+            "default  degraded, tolerates no failures\n  n3 is 4.0 s behind the leader's log\n",
         ),
         (health_document(leader=None), 6, "default  unavailable\n  no leader is available\n"),
     ],
