@@ -286,7 +286,12 @@ def test_hint_leads_to_a_cluster_that_has_replaced_the_connected_one(tmp_path):
             home.done(*connect)
             home.done("wait", "healthy", "--for", "8s", "-c", "prod")
         with Cluster.up(3, ephemeral=True, port_base=port):
-            hint = until(lambda: Cluster("prod").health()["reasons"][0].get("hint"), deadline_s=30)
+
+            def specific_hints():
+                reasons = Cluster("prod").health()["reasons"][:1]
+                return [each["hint"] for each in reasons if not each.get("symptom")]
+
+            (hint,) = until(specific_hints, deadline_s=30)
 
             assert home("kv", "put", "key", "value", "-c", "prod").returncode == 6
             exported = home("env", "-c", "prod")

@@ -16,7 +16,7 @@ BEFORE_NEW_CLUSTER = re.compile(r"^conclave ls; .*; for a new, empty cluster: ")
 MANUAL = re.compile(r"free |mount ")
 """Each scenario frees its disk or mounts its volume before it follows a hint."""
 ASKS = re.compile(r"conclave (recover|snapshot restore|rm|down .*--wipe)\b(?!.*--yes)")
-READ_ONLY = re.compile(r"cat |conclave (status|health|logs|doctor|ls|events|wait)\b")
+READ_ONLY = re.compile(r"cat |conclave (status|health|diagnose|logs|doctor|ls|events|wait)\b")
 
 
 def hint_in(output: str) -> str:

@@ -9,7 +9,6 @@ from tests.sequences.operations.members.plan import State, Step, Verb
 from tests.sequences.operations.shell import WORK, Result
 
 ASKS = re.compile(r"conclave (start|replace|repair)\b(?!.*--(yes|pause|resume))")
-ONLY_LOOKS = re.compile(rf"{READ_ONLY.pattern}|conclave diagnose")
 DONE = re.compile(r"^mount [^,;]+, then ")
 """The administrators have done that before the user follows a hint."""
 MARK = WORK / "has-caused"
@@ -80,6 +79,6 @@ class User:
         """The commands of the first hint that does more than look."""
         for hint in filter(None, map(hint_in, result.output.splitlines())):
             commands = leading_commands_of(DONE.sub("", hint), result.line)
-            if commands := [each for each in commands if not ONLY_LOOKS.match(each)]:
+            if commands := [each for each in commands if not READ_ONLY.match(each)]:
                 return [f"{each} --yes" if ASKS.match(each) else each for each in commands]
         return []
