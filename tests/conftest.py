@@ -23,6 +23,7 @@ gc.set_threshold(50_000, 20, 100)
 pytest_plugins = [
     "tests.support.groups",
     "tests.support.marks",
+    "tests.support.no_cloud",
     "tests.support.skips",
     "tests.support.time_limit",
     "tests.support.times",

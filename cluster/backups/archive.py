@@ -27,6 +27,7 @@ from conclave.cluster.backups.changes.layout import (
     following,
 )
 from conclave.cluster.backups.destination.encryption import Identity, NoKey
+from conclave.cluster.backups.destination.errors import hint_of
 from conclave.cluster.backups.destination.interface import Destination, destination_at
 from conclave.cluster.backups.label import SUFFIXES, Backup, read_backup
 from conclave.cluster.backups.record import damaged_paths, read_record
@@ -199,7 +200,7 @@ def reading_backups(location: str) -> Iterator[None]:
             S3_HINT if is_object_url(location) else "check the path, and that its disk is mounted"
         )
         text = f"cannot read the backups in {location}: {error.strerror}"
-        raise BadRequest(text, hint=hint) from error
+        raise BadRequest(text, hint=hint_of(error, hint)) from error
 
 
 def of_one_cluster(archive: Archive, cluster: str, *, is_named: bool) -> list[Backup]:

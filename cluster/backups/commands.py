@@ -14,6 +14,8 @@ from conclave.cluster.methods.data import (
     CheckSnapshot,
     FlushChanges,
     ListSnapshots,
+    RenewCredentials,
+    Renewed,
     SaveSnapshot,
     VerifySnapshots,
 )
@@ -25,10 +27,12 @@ from conclave.cluster.model.backup import (
     Verification,
     check_verified,
 )
-from conclave.cluster.model.errors import Degraded
+from conclave.cluster.model.errors import BadRequest, Degraded
 from conclave.cluster.model.hints import command
 from conclave.cluster.operations.turns import Turns
 from conclave.cluster.operations.worker import Worker
+from conclave.cluster.process import backup_credentials
+from conclave.cluster.settings.bucket_variables import renewed, variables_for
 
 
 class SnapshotCommands:
@@ -36,6 +40,7 @@ class SnapshotCommands:
 
     def __init__(self, commands: Commands, worker: Worker, backups: BackupSchedule) -> None:
         """Register the commands."""
+        self._supervisor = commands.supervisor
         self._worker = worker
         self._backups = backups
         self._turns = Turns()
@@ -45,6 +50,22 @@ class SnapshotCommands:
         commands.dispatcher.handle(ListSnapshots, self._list)
         commands.dispatcher.handle(VerifySnapshots, self._verify)
         commands.dispatcher.handle(FlushChanges, backups.handle_flush)
+        commands.dispatcher.handle(RenewCredentials, self._renew)
+
+    async def _renew(self, params: RenewCredentials) -> Renewed:
+        location, given = params.location, variables_for(params.location, params.variables)
+        if any("=" in name or "\0" in name + value for name, value in given.items()):
+            raise BadRequest("variables must be valid in an environment")
+        if location != self._supervisor.config.backup_to:
+            backup_credentials.expect(location, given)
+            return {"changed": False}
+        held = backup_credentials.variables_of(location)
+        if not given or (wanted := renewed(held, given)) == renewed(held, {}):
+            return {"changed": False}
+        await self._worker.run(jobs.try_variables, location, wanted)
+        backup_credentials.hold(wanted)
+        self._backups.retry_now()
+        return {"changed": True}
 
     async def _verify(self, params: VerifySnapshots) -> Verification:
         await self._backups.flush()

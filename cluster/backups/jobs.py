@@ -137,6 +137,17 @@ def probe_destination(location: str) -> None:
                 raise
 
 
+def try_variables(_: Access, location: str, variables: dict[str, str]) -> None:
+    """Raise `BadRequest` unless an object store works with some environment variables."""
+    from conclave.cluster.backups.archive import reading_backups
+    from conclave.cluster.backups.destination.interface import destination_at
+    from conclave.cluster.process import backup_credentials
+
+    backup_credentials.try_out(location, variables)
+    with reading_backups(location):
+        destination_at(location).folders("changes")
+
+
 def hold_snapshot(access: Access, params: api.SaveSnapshot, cluster: str = "") -> Held:
     """As `save_snapshot`, into a file without a name in $TMPDIR. Not for the worker."""
     from conclave.cluster.backups.snapshots.files import hold

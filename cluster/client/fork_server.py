@@ -8,8 +8,8 @@ after SIGKILL. Its supervisors keep running.
     fork_supervisor(config, …)     forks a supervisor, which reports its progress through a pipe
     release()                      ends the fork server, if no more clusters will be started
 
-A supervisor gets the environment variables and resource limits that this process has at the time of
-the request. Other properties can only be inherited, such as user, namespaces and CPU affinity. If
+A supervisor gets the environment of the request, and the resource limits that this process has at
+that time. Other properties can only be inherited, such as user, namespaces and CPU affinity. If
 one of them has changed since the fork server was started, a new fork server replaces it.
 """
 
@@ -22,7 +22,7 @@ import resource
 import signal
 import socket
 import sys
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from threading import Lock
@@ -136,7 +136,11 @@ def preload() -> None:
 
 
 def fork_supervisor(
-    config: dict[str, Any], owner: int | None, log: int, conclave: Sequence[str] = ()
+    config: dict[str, Any],
+    owner: int | None,
+    log: int,
+    conclave: Sequence[str],
+    environment: Mapping[str, str],
 ) -> int:
     """Fork the supervisor of a cluster; returns the read end of its progress pipe.
 
@@ -153,7 +157,7 @@ def fork_supervisor(
         "config": config,
         "owner": owner,
         "conclave": list(conclave),
-        "environment": child_environment(),
+        "environment": dict(environment),
         "digest_key": digest_key().hex(),
         "limits": limits(),
     }

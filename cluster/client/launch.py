@@ -11,9 +11,10 @@ import json
 import os
 import signal
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, cast
 
@@ -85,6 +86,7 @@ def launch(
     retain: bool = False,
     owner: int | None = None,
     conclave: Sequence[str] = (),
+    bucket_variables: Mapping[str, str] | None = None,
 ) -> Iterator[Progress]:
     """Start a cluster or use a running one. Yields progress until a leader has committed a write.
 
@@ -97,6 +99,7 @@ def launch(
             was already running gets no owner.
         conclave: the words that run the program `conclave`. Without them, the dashboard has no
             drills.
+        bucket_variables: for the backups, instead of those in the environment of this process.
 
     Raises:
         Held: another supervisor uses the data directory.
@@ -105,7 +108,7 @@ def launch(
         StartFailed: the supervisor ended, or too few nodes started for a quorum.
         WaitTimeout: the cluster was not ready in time.
     """
-    from conclave.cluster.client import fork_server
+    from conclave.cluster.client import credentials, fork_server
     from conclave.cluster.settings.config import paths_of
 
     config = with_absolute_directory(config)
@@ -114,9 +117,9 @@ def launch(
     while (running := _already_up(config, paths, deadline)) is None:
         _check_directory(config, paths)
         try:
-            yield from _launch(
-                config, paths, deadline, retain=retain, owner=owner, conclave=conclave
-            )
+            environment = credentials.environment_for(config, bucket_variables)
+            spawn = partial(_spawn, config, paths, owner, conclave, environment)
+            yield from _launch(config, paths, deadline, spawn, retain=retain)
         except (StartFailed, WaitTimeout) as error:
             if isinstance(error, WaitTimeout) and os.path.exists(paths.changes):
                 error.advice = either(command("recover"), error.advice)  # see `Survey.leaving`
@@ -139,10 +142,9 @@ def _launch(
     config: ClusterConfig,
     paths: ClusterPaths,
     deadline: Deadline,
+    spawn: Callable[[], int],
     *,
     retain: bool,
-    owner: int | None,
-    conclave: Sequence[str],
 ) -> Iterator[Progress]:
     from conclave.cluster.client import fork_server
 
@@ -150,7 +152,7 @@ def _launch(
         raise StartFailed(refused, hint=command("doctor"))
     if refused := loopback_refusal():
         raise StartFailed(refused, hint=LOOPBACK_FIX)
-    reader = _spawn(config, paths, owner, conclave)
+    reader = spawn()
     daemon: int | None = None
     ready = False
     try:
@@ -247,6 +249,7 @@ def _check_directory(config: ClusterConfig, paths: ClusterPaths) -> None:
 def _already_up(config: ClusterConfig, paths: ClusterPaths, deadline: Deadline) -> Progress | None:
     """The progress of a cluster that already runs; None = it does not. Starts nodes that are
     down."""
+    from conclave.cluster.client import credentials
     from conclave.cluster.settings.config import check_beginning, load
 
     began = time.monotonic()
@@ -296,8 +299,11 @@ def _already_up(config: ClusterConfig, paths: ClusterPaths, deadline: Deadline) 
         except (NotRunning, Stopping):
             _await_end(paths, status["supervisor"]["pid"], deadline)
             return None
+    location = config.backup_to or (stored[0].backup_to if stored else "")
+    warnings = credentials.offer(location, partial(_call, paths, deadline=Deadline(IDLE_S * 2e3)))
     ms = (time.monotonic() - began) * 1e3
-    return cast("Progress", {"phase": "already-up", "ms": ms, "status": status})
+    found = {"phase": "already-up", "ms": ms, "status": status}
+    return cast("Progress", found | {"warnings": warnings} if warnings else found)
 
 
 def _is_superseded(wanted: ClusterConfig, running: ClusterConfig, data: Path) -> bool:
@@ -378,7 +384,11 @@ def _await_end(paths: ClusterPaths, pid: int, deadline: Deadline) -> None:
 
 
 def _spawn(
-    config: ClusterConfig, paths: ClusterPaths, owner: int | None, conclave: Sequence[str]
+    config: ClusterConfig,
+    paths: ClusterPaths,
+    owner: int | None,
+    conclave: Sequence[str],
+    environment: Mapping[str, str],
 ) -> int:
     """Start the supervisor; returns its progress pipe."""
     from conclave.cluster.client import fork_server
@@ -387,7 +397,7 @@ def _spawn(
         make_data_folder(config, paths)
         log = open_log(paths.supervisor_log)
     try:
-        return fork_server.fork_supervisor(config.document(), owner, log, conclave)
+        return fork_server.fork_supervisor(config.document(), owner, log, conclave, environment)
     finally:
         os.close(log)
 

@@ -11,7 +11,14 @@ from typing import TYPE_CHECKING, Any, Literal, cast
 
 if TYPE_CHECKING:
     from conclave.cluster.methods.cluster import DashboardAddress, Pong, Token
-    from conclave.cluster.methods.data import Alarms, Compacted, Flushed, NamedState, RestoredState
+    from conclave.cluster.methods.data import (
+        Alarms,
+        Compacted,
+        Flushed,
+        NamedState,
+        Renewed,
+        RestoredState,
+    )
     from conclave.cluster.methods.members import AddedNode, Authenticated
     from conclave.cluster.methods.nodes import LogPaths, Resolved, Transferred
     from conclave.cluster.methods.services import (
@@ -65,6 +72,7 @@ LIMITS_MS = {
     "snapshot.status": 3600000,
     "snapshot.list": 3600000,
     "snapshot.verify": 3600000,
+    "snapshot.credentials": 120000,
     "snapshot.restore": 3600000,
     "kv.get": 3600000,
     "kv.restore": 3600000,
@@ -236,6 +244,13 @@ class DeclaredMethods(ABC):
     def snapshot_flush(self, times: bool = False) -> Flushed:
         """Save the recorded changes now, instead of within `--backup-lag`."""
         return cast("Flushed", self.call("snapshot.flush", times=times))
+
+    def snapshot_credentials(self, location: str, variables: Mapping[str, str]) -> Renewed:
+        """Give the scheduled backups new variables for their object store, as `conclave up`
+        does."""
+        return cast(
+            "Renewed", self.call("snapshot.credentials", location=location, variables=variables)
+        )
 
     def snapshot_restore(
         self,

@@ -17,6 +17,7 @@ from conclave.cluster.engine.external.description import Secrets, described_in
 from conclave.cluster.host import exit_message
 from conclave.cluster.model.errors import BadRequest, ClusterError
 from conclave.cluster.model.hints import command
+from conclave.cluster.process import backup_credentials
 from conclave.cluster.settings.config import ClusterConfig, paths_of
 
 
@@ -38,6 +39,7 @@ class Successor:
         """Start it, after the old supervisor has released its locks."""
         try:
             with self._secrets.passed():
-                list(launch(self._config, owner=owner, conclave=conclave))
+                held = backup_credentials.variables_of(self._config.backup_to)
+                list(launch(self._config, owner=owner, conclave=conclave, bucket_variables=held))
         except ClusterError as error:
             exit_message.leave(paths_of(self._config).runtime, error.message)

@@ -31,15 +31,18 @@ PACKAGES = (
     "_cffi_backend",
     "_multiprocess",
     "bcrypt",
+    "botocore",
     "cbor2",
     "conclave",
     "cryptography",
+    "dateutil",
     "durationpy",
     "fastcrc",
     "google._upb",
     "google.protobuf",
     "h11",
     "hpack",
+    "jmespath",
     "jwt",
     "msgspec",
     "multiprocess",
@@ -49,7 +52,9 @@ PACKAGES = (
     "prometheus_client",
     "psutil",
     "pyrage",
+    "six",
     "typing_extensions",
+    "urllib3",
     "uvloop",
     "wsproto",
     "yaml",
@@ -58,6 +63,9 @@ PACKAGES = (
 """All that a cluster's processes import, besides the standard library. A test checks the list."""
 BUNDLES = {"plyvel": "plyvel", "plyvel_next": "plyvel", "zmq": "pyzmq"}
 """Packages whose wheel has native libraries beside the package, in `VALUE*.libs` or `VALUE*.`."""
+BOTOCORE_DATA = "botocore/data"
+BOTOCORE_SERVICES = ("s3", "signin", "sso", "sso-oidc", "sts")
+"""botocore has a directory for each of AWS's hundreds of services. Only these are kept."""
 UNUSED_FOLDERS = ("/__pycache__", "/tests", "/tools")
 UNUSED_FILES = (".pyi", ".pyx", ".pxd", ".pxi", ".c", ".h", ".proto", ".typed")
 MODULE_SUFFIXES = ("/__init__.py", *EXTENSION_SUFFIXES, ".py")
@@ -248,6 +256,8 @@ def _walk(name: str, folder: str) -> Iterator[tuple[str, str]]:
         if entry.is_file():
             if not inner.endswith(UNUSED_FILES):
                 yield inner, entry.path
+        elif name == BOTOCORE_DATA and entry.name not in BOTOCORE_SERVICES:
+            continue
         elif entry.is_dir() and not inner.endswith(UNUSED_FOLDERS):
             yield from _walk(inner, entry.path)
 

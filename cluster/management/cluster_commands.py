@@ -37,6 +37,7 @@ from conclave.cluster.model.document import (
 from conclave.cluster.model.errors import BadRequest, Degraded, NoSuchNode, WaitTimeout
 from conclave.cluster.model.hints import command
 from conclave.cluster.model.selector import resolve
+from conclave.cluster.process import backup_credentials
 from conclave.cluster.supervisor.catching_up import reporting
 from conclave.cluster.supervisor.health import of_members
 from conclave.cluster.supervisor.health_warnings import strictly
@@ -190,6 +191,10 @@ class ClusterCommands:
         stopped: StoppedCluster = {"stopped": names, "wiped": params.wipe}
         if relaunches:
             stopped["relaunches"] = True
+        elif params.reconnect:
+            location = params.reconnect["settings"].get("backup_to", "")
+            if variables := backup_credentials.variables_of(location):
+                stopped["variables"] = variables
         return stopped
 
     async def _until(self, params: Wait) -> None:

@@ -180,6 +180,8 @@ class StoppedCluster(TypedDict):
     wiped: bool
     relaunches: NotRequired[bool]
     """`up --attach` starts the next supervisor."""
+    variables: NotRequired[dict[str, str]]
+    """With `reconnect`: those that the next supervisor needs for backups in an object store."""
 
 
 @declare("down", needs=always)

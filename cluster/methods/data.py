@@ -177,6 +177,23 @@ class FlushChanges(Method[Flushed], frozen=True):
     the present time."""
 
 
+class Renewed(TypedDict):
+    """The result of `snapshot.credentials`."""
+
+    changed: bool
+
+
+@declare("snapshot.credentials", needs=always, limit_ms=REWRITE_MS)
+class RenewCredentials(Method[Renewed], frozen=True):
+    """Give the scheduled backups new variables for their object store, as `conclave up` does. It
+    fails, and changes nothing, unless the destination accepts them."""
+
+    location: str
+    """The destination. Variables for another one apply when `reconfigure` has chosen it."""
+    variables: dict[str, str]
+    """Such as `AWS_ACCESS_KEY_ID`. They are not stored."""
+
+
 @declare("snapshot.restore", needs=repairs, limit_ms=LONG_MS)
 class RestoreSnapshot(OnState, Method[RestoredSnapshot], frozen=True, kw_only=True):
     """Replace the data of all nodes, as `conclave snapshot restore --yes` does. The restore goes on

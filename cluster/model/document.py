@@ -737,7 +737,7 @@ class Progress(TypedDict, total=False):
     - "leader": node, term, ms since the nodes serve.
     - "write": the first write is committed (ms since the leader, alarms).
     - "ready": status, ms since the launch.
-    - "already-up": status.
+    - "already-up": status, and any warnings.
     """
 
     phase: str
@@ -746,6 +746,7 @@ class Progress(TypedDict, total=False):
     reason: str
     term: int
     alarms: list[str]
+    warnings: list[str]
     status: StatusDocument
 
 

@@ -19,9 +19,13 @@ class Store(NamedTuple):
     name: str
     form: str
     """Of its URLs, for hints."""
+    variable_prefix: str
+    package: str
+    extra: str
+    """Of conclave. It installs the package."""
 
 
-STORES: Final = {"s3": Store("S3", "s3://BUCKET/PREFIX")}
+STORES: Final = {"s3": Store("S3", "s3://BUCKET/PREFIX", "AWS_", "botocore", "s3")}
 """The supported ones, by the scheme of their URLs."""
 ALIASES: Final = {
     **dict.fromkeys(("s3a", "s3n"), "s3"),

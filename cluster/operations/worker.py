@@ -31,6 +31,7 @@ from conclave.cluster.host.deadline import Deadline
 from conclave.cluster.model.errors import ClusterError, Interrupted, WaitTimeout, error_from
 from conclave.cluster.model.hints import again, then
 from conclave.cluster.operations.access import Access
+from conclave.cluster.process import backup_credentials
 from conclave.cluster.process.child import ChildProcess
 from conclave.cluster.process.child_main import CRASHED, Descriptor, leave_parents
 from conclave.cluster.process.forker import Fork
@@ -109,7 +110,8 @@ class Worker:
     ) -> tuple[str, ChildProcess]:
         self.check_not_interrupted()
         what = job.__name__.replace("_", " ")
-        order = pickle.dumps((what, partial(job, self._access(), *args, **kwargs), self._log))
+        work = partial(job, self._access(), *args, **kwargs)
+        order = pickle.dumps((what, work, self._log, backup_credentials.source()))
         return what, ChildProcess(await self._fork("worker", order, enter), RESULT_BYTES_MAX)
 
     async def _result_of(
@@ -184,9 +186,10 @@ def enter(payload: bytes, lifeline: Descriptor, report: Descriptor) -> NoReturn:
                 return end.value
 
     try:
-        what, work, log = pickle.loads(payload)  # noqa: S301  from the supervisor
+        what, work, log, variables = pickle.loads(payload)  # noqa: S301  from the supervisor
         leave_parents("conclave-worker", str(log), lifeline, report)
         syscalls.die_with_parent()
+        backup_credentials.follow(variables)
         os.set_blocking(report.fileno(), True)
         with progress.listening(on_step):
             outcome = _outcome_of(what, partial(perform, work))

@@ -6,7 +6,8 @@ child, child_main             a forked child, from outside and from inside
 runner, service_log           run the program of a service, and keep its log
 outside_child, attendant      control a process that Docker or systemd runs
 shell, remedy                 run commands on a machine, and undo a fault if conclave dies
-password, backup_credentials  keep secrets from the user's programs
+password                      keeps it from the user's programs
+backup_credentials            gives them to the workers, and to no other program
 throttle, usage               limit and measure CPU time and memory
 orphans                       reaps adopted processes
 """

@@ -11,7 +11,7 @@ from typing import Final
 
 from conclave.cluster.model.backup import recipients_in
 from conclave.cluster.model.errors import BadRequest
-from conclave.cluster.model.location import check_spelling, is_object_url, split_url
+from conclave.cluster.model.location import STORES, check_spelling, is_object_url, split_url
 
 EVERY_MS_MAX: Final = 366 * 86_400_000
 KEEP_MAX: Final = 10_000
@@ -21,15 +21,6 @@ LAG_MS: Final = 1_000
 S3_LAG_MS: Final = 10_000
 """S3 charges for each request."""
 BUCKET: Final = re.compile(r"[A-Za-z0-9][\w.-]{1,254}", re.ASCII)
-CREDENTIALS: Final = (
-    "AWS_ACCESS_KEY_ID",
-    "AWS_WEB_IDENTITY_TOKEN_FILE",
-    "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI",
-    "AWS_CONTAINER_CREDENTIALS_FULL_URI",
-    "AWS_METADATA_ENDPOINT",
-    "AWS_SKIP_SIGNATURE",
-)
-"""Without any of them, obstore would ask the metadata service of EC2, and wait for it in vain."""
 
 
 def lag_max_ms(lag_ms: int, location: str) -> int:
@@ -83,16 +74,11 @@ def check_s3_url(url: str) -> None:
         )
 
 
-def check_s3_access(url: str) -> None:
-    """Check that this process can send requests for a URL."""
+def check_client(url: str) -> None:
+    """Check that this installation can send requests for a URL."""
     check_s3_url(url)
-    _require_extra(url, "obstore", "s3")
-    if not any(map(os.environ.get, CREDENTIALS)):
-        raise BadRequest(
-            f"there are no credentials for {url}",
-            hint="export AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY; a supervisor has the "
-            "variables of the command that has started it",
-        )
+    store = STORES[split_url(url).scheme]
+    _require_extra(url, store.package, store.extra)
 
 
 def age_library() -> ModuleType:
@@ -139,7 +125,7 @@ def check_writable(location: str, data: Path) -> None:
     """Check a new `--backup-to`, without a request."""
     check_spelling(location)
     if is_object_url(location):
-        check_s3_access(location)
+        check_client(location)
         return
     check_outside(location, data)
     directory = Path(location)

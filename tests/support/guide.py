@@ -31,6 +31,7 @@ import yaml
 from markdown_it import MarkdownIt
 
 from conclave.tools.cli.framework.exit import Exit
+from tests.support import no_cloud
 from tests.support.control_plane import SEARCH_PATH
 from tests.support.live_cluster import processes_in
 from tests.support.patient_drill import LIGHT, LONG, patient
@@ -303,7 +304,7 @@ def newcomer_in(
     }
     with tempfile.TemporaryDirectory(prefix="cl-", dir="/tmp") as runtime:  # socket paths are short
         own = {"HOME": str(home), "PATH": search_path(), "XDG_RUNTIME_DIR": runtime}
-        newcomer = Newcomer(home, kept | own | SETTINGS | variables, place)
+        newcomer = Newcomer(home, kept | own | no_cloud.VARIABLES | SETTINGS | variables, place)
         try:
             yield newcomer
             newcomer.type("cd; conclave down --all --wipe")

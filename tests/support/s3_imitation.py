@@ -70,6 +70,8 @@ class ImitatedS3:
         self.archived = set()
         """Keys in the storage class GLACIER."""
         self.with_disabled_kms_key = set()
+        self.lost = set()
+        """Keys whose reads get 500."""
         self.denied = []
         """See `deny`."""
         self.has_object_lock = False
@@ -85,6 +87,8 @@ class ImitatedS3:
         self.page_size = 1000
         self.is_stalled = False
         """It neither reads nor sends any more of a body."""
+        self.sent_bytes_max = None
+        """It closes a connection after so much of a body."""
         self.failures = 0
         """The number of the next requests that get 503."""
         self._server = _Server(("127.0.0.1", 0), _Handler)
@@ -167,7 +171,11 @@ class _Handler(BaseHTTPRequestHandler):
             self.send_header(name, value)
         self.end_headers()
         if self.command != "HEAD":
-            sent = 0
+            sent, limit = 0, self.s3.sent_bytes_max or len(content)
+            content, self.close_connection = (
+                content[:limit],
+                self.close_connection or limit < len(content),
+            )
             for step in self._steps(len(content)):
                 sent += self.wfile.write(content[sent : sent + step])
 
@@ -266,6 +274,8 @@ class _Handler(BaseHTTPRequestHandler):
     def _GetObject(self, key):
         if (content := self.s3.contents.get(key)) is None:
             raise Refusal(404, "NoSuchKey", "There is no such key")
+        if key in self.s3.lost:
+            raise Refusal(500, "InternalError", "No disk has the object")
         if key in self.s3.archived and self.command == "GET":
             raise Refusal(403, "InvalidObjectState", "It is archived", StorageClass="GLACIER")
         if key in self.s3.with_disabled_kms_key and self.command == "GET":

@@ -18,6 +18,7 @@ from __future__ import annotations
 
 import os
 import time
+import warnings
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
@@ -911,8 +912,10 @@ def _start(
     owner = os.getpid() if config.ephemeral else None
     timeout_s = None if ready_timeout is None else seconds(ready_timeout)
     steps = launch(config, timeout_s=timeout_s, owner=owner, conclave=conclave_command())
-    phases = [step["phase"] for step in steps]
-    return phases[-1] == "ready"
+    *_, last = steps
+    for text in last.get("warnings", ()):
+        warnings.warn(text, RuntimeWarning, stacklevel=3)
+    return last["phase"] == "ready"
 
 
 def _backup(path: str | os.PathLike[str]) -> str:

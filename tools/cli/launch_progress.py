@@ -251,6 +251,8 @@ def launch_cluster(
             line = launched.take(progress, session.err)
             if line:
                 session.note(line, level)
+            if warnings := progress.get("warnings"):
+                session.warn(warnings)
     is_private = config.capabilities.runs_members and not config.admits_all_accounts
     if is_private and (obstacle := why_accounts_are_unknown()):
         session.warn([f"{open_to_accounts(obstacle)}; try: {RESTRICT_ACCOUNTS.on(config.name)}"])

@@ -19,7 +19,7 @@ from datetime import UTC, datetime
 from functools import cache
 from itertools import cycle
 from pathlib import Path
-from typing import Final, NamedTuple, TypedDict
+from typing import Any, Final, NamedTuple, TypedDict
 
 from msgspec.structs import replace
 
@@ -31,6 +31,7 @@ from conclave.cluster.backups.changes.layout import MARK_MS, Users
 from conclave.cluster.backups.changes.nudge import SAVE_TIMES
 from conclave.cluster.backups.changes.timing import Timing
 from conclave.cluster.backups.changes.writer import Piece, Writer
+from conclave.cluster.backups.destination.errors import hint_of
 from conclave.cluster.backups.destination.interface import Destination
 from conclave.cluster.host.boot_clock import now_s
 from conclave.cluster.model.errors import ClusterError
@@ -67,6 +68,8 @@ class Report(TypedDict):
     unless it is asked to."""
     error: str
     """Why the destination does not get the changes; "" = it does."""
+    hint: list[Any]
+    """For `error`, as `Hint.document`."""
 
 
 Steps = Generator[Report | None, bytes, None]
@@ -331,6 +334,7 @@ class Recorder:
             "saved_s": (oldest.complete_before_s if oldest else self._complete_s) or None,
             "timed_s": self._timed_s,
             "error": _text_of(error) if error else "",
+            "hint": hint_of(error).document(),
         }
         previous, self._reported = self._reported, report
         return None if report == previous else report

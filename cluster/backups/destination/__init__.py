@@ -3,6 +3,7 @@
 interface    what both offer, and `destination_at`, which chooses one
 errors       tells the failure of one file from that of the whole destination
 directory    files on a disk
-s3           objects, through obstore
+bucket       what the object stores share
+s3/          objects in S3, through botocore
 encryption   age, through pyrage
 """

@@ -38,6 +38,11 @@ class NotDeleted(ObjectError):
         self.stayed = stayed
 
 
+def hint_of(error: BaseException | None, otherwise: Hint | str = "") -> Hint:
+    """The hint of a `DestinationError`, or else another."""
+    return error.hint if isinstance(error, DestinationError) else Hint(otherwise)
+
+
 def delete_each(names: Iterable[str], delete: Callable[[str], object]) -> None:
     """Call a function for each name, also after an `ObjectError`.
 

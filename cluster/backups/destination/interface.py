@@ -7,8 +7,10 @@ from pathlib import Path
 from typing import IO, Protocol
 
 from conclave.cluster.backups.destination.directory import Directory
+from conclave.cluster.backups.destination.errors import DestinationError
+from conclave.cluster.model.errors import BadRequest
 from conclave.cluster.model.location import is_object_url
-from conclave.cluster.settings.backups import check_s3_access
+from conclave.cluster.settings.backups import check_client
 
 
 class Destination(Protocol):
@@ -50,14 +52,17 @@ class Destination(Protocol):
 
 
 def destination_at(location: str) -> Destination:
-    """The destination with an absolute path or an S3 URL.
+    """The destination with an absolute path, or the URL of an object store.
 
     Raises:
-        BadRequest: S3 cannot be used.
+        BadRequest: the object store cannot be used with this installation and these variables.
     """
     if not is_object_url(location):
         return Directory(Path(location))
-    check_s3_access(location)
-    from conclave.cluster.backups.destination.s3 import Bucket  # obstore is optional
+    check_client(location)
+    from conclave.cluster.backups.destination.s3.objects import S3Bucket  # botocore is optional
 
-    return Bucket(location)
+    try:
+        return S3Bucket(location)
+    except DestinationError as error:
+        raise BadRequest(f"cannot use {location}: {error.strerror}", hint=error.hint) from None

@@ -86,6 +86,10 @@ class ChangeRecording:
         self._must_end = True
         self._stop()
 
+    def retry_now(self) -> None:
+        """End the pause after a failure."""
+        self._start_at_s = 0.0
+
     def hurry(self, *, times: bool) -> None:
         """Have the changes saved now, if a recorder runs. With `times`, also if there are none."""
         if self._nudge is not None:

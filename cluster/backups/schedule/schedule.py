@@ -75,6 +75,11 @@ class Timetable:
         if is_confirmed:
             self.confirmed_s = began_s
 
+    def retry_now(self) -> None:
+        """End the pause after a failure."""
+        if self._failures:
+            self._ended_s = -inf
+
     def due_s(self, every_s: float, *, is_needed: bool = False) -> float:
         """When the next attempt begins. Slow backups leave a pause between them.
 
@@ -174,6 +179,11 @@ class BackupSchedule:
             "failures": self._failures,
             "overdue": is_late or self._times.is_overdue(now_s, config.backup_every_ms / 1e3),
         }
+
+    def retry_now(self) -> None:
+        """End the pauses after failures, because their cause may be gone."""
+        self._times.retry_now()
+        self._changes.retry_now()
 
     async def handle_flush(self, params: FlushChanges) -> Flushed:
         """The handler of `snapshot.flush`."""
@@ -281,7 +291,8 @@ class BackupSchedule:
             return text_of(failure), self._hint_for(failure)
         if report and report["error"]:
             text = f"cannot write the changes to {self._directory}: {report['error']}"
-            return text, Hint("make it writable again; the recorder keeps trying")
+            hint = Hint.from_document(report["hint"]).on(self._supervisor.config.name)
+            return text, hint or Hint("make it writable again; the recorder keeps trying")
         return "", Hint()
 
     def _follow_settings(self) -> None:

@@ -19,6 +19,7 @@ import msgspec
 
 from conclave.cluster.backups.destination.directory import sync_names
 from conclave.cluster.backups.destination.encryption import encrypt
+from conclave.cluster.backups.destination.errors import hint_of
 from conclave.cluster.backups.destination.interface import Destination
 from conclave.cluster.backups.label import (
     ENVELOPE_SUFFIX,
@@ -252,7 +253,9 @@ def writing(what: object, elsewhere: str | None) -> Iterator[None]:
     except OSError as error:
         reason = error.strerror or str(error)
         reason = reason[:1].lower() + reason[1:]
-        raise ClusterError(f"cannot write {what}: {reason}", hint=elsewhere or "") from error
+        raise ClusterError(
+            f"cannot write {what}: {reason}", hint=hint_of(error, elsewhere or "")
+        ) from error
 
 
 def _written_back(pieces: Iterable[bytes], descriptor: int) -> Iterator[bytes]:

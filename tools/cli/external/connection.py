@@ -16,6 +16,7 @@ import click
 from msgspec import to_builtins
 from msgspec.structs import replace
 
+from conclave.cluster.client import credentials
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.client.launch import launch
 from conclave.cluster.directories.known_clusters import describe
@@ -25,7 +26,7 @@ from conclave.cluster.engine.external.history import Record
 from conclave.cluster.engine.external.history_file import HistoryFile
 from conclave.cluster.engine.external.look import Look, look
 from conclave.cluster.host import exit_message
-from conclave.cluster.methods.cluster import Down
+from conclave.cluster.methods.cluster import Down, StoppedCluster
 from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.model.errors import (
     BadRequest,
@@ -116,14 +117,18 @@ class Connection:
         settings = dataclasses.replace(settings, auto_repair=self._repairs(options, cluster))
         config = cluster.within(settings)
         if self.was_running:
+            self._offer_credentials(config)
             has_password = self._login is None or self._login[1] == secrets.password
             is_same = self._is_stored(cluster) and settings == earlier
             if is_same and self._continues(cluster) and has_password and not cluster.target_file:
                 return
-        if not (self.was_running and self._hand_over(config, secrets)):
+        stopped = self._hand_over(config, secrets) if self.was_running else None
+        if not (stopped and stopped.get("relaunches")):
             owner = os.getpid() if attached else None
+            held = stopped.get("variables") if stopped else None
             with secrets.passed():
-                list(launch(config, owner=owner, conclave=conclave_command()))
+                conclave = conclave_command()
+                list(launch(config, owner=owner, conclave=conclave, bucket_variables=held))
         if config.backup_every_ms:
             self._check_backup_rights()
 
@@ -133,6 +138,13 @@ class Connection:
             others = ("password", "password_file", "metrics_endpoints", "allow_maintenance")
             options = dict.fromkeys((*VARIABLES, *others, "target"))
             self.open({**options, "auto_repair": auto_repair}, attached=attached)
+        elif self._config:
+            self._offer_credentials(self._config)
+
+    def _offer_credentials(self, config: ClusterConfig) -> None:
+        self.warnings += credentials.offer(
+            config.backup_to, lambda method, params: self.client.call(method, **params)
+        )
 
     def _with_history(self, cluster: ExternalCluster) -> ExternalCluster:
         """Only the user's word ends the stored history, because scripts repeat `connect`."""
@@ -161,17 +173,17 @@ class Connection:
             self.warnings.append("--auto-repair needs --target to start or replace a member")
         return is_on
 
-    def _hand_over(self, config: ClusterConfig, secrets: Secrets) -> bool:
-        """End the running supervisor, and return whether it has started its successor."""
+    def _hand_over(self, config: ClusterConfig, secrets: Secrets) -> StoppedCluster:
+        """End the running supervisor, which may start its successor."""
         wanted = {"settings": config.document(), "secrets": to_builtins(secrets, str_keys=True)}
         with self.client.supervisor_process() as old:
-            relaunches = bool(self.client.send(Down(reconnect=wanted)).get("relaunches"))
+            stopped = self.client.send(Down(reconnect=wanted))
             if not old.wait(time.monotonic() + HAND_OVER_S):
                 text = f"timed out waiting for supervisor {old.pid} to exit"
                 raise WaitTimeout(text, hint=command("status").on(self._name))
-        if relaunches and (reason := exit_message.read(self.client.runtime)):
+        if stopped.get("relaunches") and (reason := exit_message.read(self.client.runtime)):
             raise StartFailed(reason, hint=command("connect", self._name))
-        return relaunches
+        return stopped
 
     def _check_backup_rights(self) -> None:
         from conclave.cluster.backups.jobs import lacks_root
