@@ -5,6 +5,7 @@ import pytest
 from conclave import Cluster
 from conclave.cluster.model.errors import BadRequest
 from conclave.node.client.etcd_client import EtcdClient
+from conclave.node.proto import rpc
 from tests.support.etcd_cluster import EtcdCluster
 from tests.support.home import at_home
 from tests.support.polling import until
@@ -138,5 +139,5 @@ def test_connect_renews_the_key_and_passes_it_to_the_next_supervisor(home, s3, t
 
         for variables, options in ((s3.rotate("second"), ()), ({}, ("--backup-keep", "3"))):
             run(home, variables, "connect", "prod", *options)
-            client.put(b"key", b"value")
+            client.put(rpc.PutRequest(key=b"key"))
             flush(home, "prod")
