@@ -25,7 +25,10 @@ class Store(NamedTuple):
     """Of conclave. It installs the package."""
 
 
-STORES: Final = {"s3": Store("S3", "s3://BUCKET/PREFIX", "AWS_", "botocore", "s3")}
+STORES: Final = {
+    "s3": Store("S3", "s3://BUCKET/PREFIX", "AWS_", "botocore", "s3"),
+    "az": Store("Azure", "az://CONTAINER/PREFIX", "AZURE_STORAGE_", "obstore", "azure"),
+}
 """The supported ones, by the scheme of their URLs."""
 ALIASES: Final = {
     **dict.fromkeys(("s3a", "s3n"), "s3"),
@@ -85,6 +88,8 @@ def check_spelling(location: str) -> None:
         advice = f"use {' or '.join(each.form for each in STORES.values())}"
         if re.match("https?:", bare, re.IGNORECASE):
             advice += ", with the server in AWS_ENDPOINT_URL; or download the file"
+        elif re.match("gc?s:", bare, re.IGNORECASE):
+            advice += "; Google's store has an S3 API, for AWS_ENDPOINT_URL and an HMAC key"
         else:
             advice += "; or mount that place, and name the mount point"
     if location.startswith("//"):

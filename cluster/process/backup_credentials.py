@@ -20,6 +20,7 @@ from typing import Final
 from conclave import syscalls
 from conclave.cluster.model.location import is_object_url
 from conclave.cluster.settings.bucket_variables import (
+    OWN,
     SHARED,
     variables_for,
     with_absolute_paths,
@@ -34,6 +35,7 @@ SECRETS: Final = (
     "AWS_CONTAINER_AUTHORIZATION_TOKEN",
     "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE",
     "AWS_METADATA_ENDPOINT",
+    *(name for name in OWN if name.startswith("AZURE_")),
 )
 Source = tuple[str, str]
 """The location, and the path at which a worker finds the variables for it."""

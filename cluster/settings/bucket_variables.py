@@ -22,6 +22,9 @@ OWN: Final = (
     "AWS_DEFAULT_PROFILE",
     "AWS_SHARED_CREDENTIALS_FILE",
     "AWS_SKIP_SIGNATURE",
+    "AZURE_STORAGE_KEY",
+    "AZURE_STORAGE_ACCOUNT_KEY",
+    "AZURE_STORAGE_CONNECTION_STRING",
 )
 PROXIES: Final = ("http_proxy", "https_proxy", "no_proxy")
 SHARED: Final = ("SSL_CERT_FILE", "REQUESTS_CA_BUNDLE", *PROXIES, *map(str.upper, PROXIES))

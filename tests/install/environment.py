@@ -70,7 +70,10 @@ def install_with_pip(wheel: Path, python: Path, directory: Path) -> Environment:
     run([python, "-m", "venv", directory], timeout_s=INSTALL_S)
     environment = Environment(directory)
     options = ("--quiet", "--no-cache-dir", "--only-binary=:all:", "--no-binary=plyvel")
-    run([environment.program("pip"), "install", *options, f"{wheel}[s3,age]"], timeout_s=INSTALL_S)
+    run(
+        [environment.program("pip"), "install", *options, f"{wheel}[s3,azure,age]"],
+        timeout_s=INSTALL_S,
+    )
     return environment
 
 

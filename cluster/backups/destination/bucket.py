@@ -2,14 +2,20 @@
 
 from __future__ import annotations
 
+import errno
 import io
+import os
+import re
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Iterable
+from contextlib import suppress
 from pathlib import Path
 from typing import IO, Any, Final
+from urllib.parse import urlsplit
 
 from conclave import progress
+from conclave.cluster.backups.destination.errors import DestinationError
 from conclave.cluster.model.hints import Hint, again, command, then
 from conclave.cluster.model.location import split_url
 from conclave.cluster.process import backup_credentials
@@ -103,6 +109,26 @@ class _Download(io.RawIOBase):
         buffer[: len(part)] = part
         self._offset += len(part)
         return len(part)
+
+
+def first_variable(*names: str) -> str | None:
+    """The value of the first environment variable that has one."""
+    return next(filter(None, map(os.environ.get, names)), None)
+
+
+def check_endpoint(name: str, url: str) -> None:
+    """The message does not repeat the value of a setting, which may have a password."""
+    with suppress(ValueError):
+        parts = urlsplit(url)
+        is_plain = re.fullmatch(r"[\w.:/\[\]~-]+", url, re.ASCII) and parts.port != 0
+        if parts.scheme in ("http", "https") and parts.hostname and is_plain:
+            return
+    raise invalid(f"{name} is not a valid URL", f"set {name} to https://HOST:PORT, or http://…")
+
+
+def invalid(reason: str, fix: str) -> DestinationError:
+    """The error for a variable with a wrong value."""
+    return DestinationError(errno.EINVAL, reason, exporting(fix))
 
 
 def exporting(step: str) -> Hint:

@@ -9,7 +9,7 @@ from typing import IO, Protocol
 from conclave.cluster.backups.destination.directory import Directory
 from conclave.cluster.backups.destination.errors import DestinationError
 from conclave.cluster.model.errors import BadRequest
-from conclave.cluster.model.location import is_object_url
+from conclave.cluster.model.location import is_object_url, split_url
 from conclave.cluster.settings.backups import check_client
 
 
@@ -60,9 +60,18 @@ def destination_at(location: str) -> Destination:
     if not is_object_url(location):
         return Directory(Path(location))
     check_client(location)
-    from conclave.cluster.backups.destination.s3.objects import S3Bucket  # botocore is optional
-
     try:
-        return S3Bucket(location)
+        return _bucket_at(location)
     except DestinationError as error:
         raise BadRequest(f"cannot use {location}: {error.strerror}", hint=error.hint) from None
+
+
+def _bucket_at(url: str) -> Destination:
+    """The libraries are optional, and slow to load."""
+    if split_url(url).scheme == "az":
+        from conclave.cluster.backups.destination.azure import AzureContainer
+
+        return AzureContainer(url)
+    from conclave.cluster.backups.destination.s3.objects import S3Bucket
+
+    return S3Bucket(url)

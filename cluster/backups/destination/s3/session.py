@@ -13,7 +13,6 @@ import subprocess
 from contextlib import suppress
 from threading import Lock
 from typing import Any, Final
-from urllib.parse import urlsplit
 
 import botocore.session
 from botocore import UNSIGNED
@@ -23,7 +22,13 @@ from botocore.exceptions import BotoCoreError, ClientError, InvalidRegionError, 
 from botocore.utils import validate_region_name
 
 from conclave.cluster.backups.destination import bucket
-from conclave.cluster.backups.destination.bucket import exporting, safe_reason
+from conclave.cluster.backups.destination.bucket import (
+    check_endpoint,
+    exporting,
+    first_variable,
+    invalid,
+    safe_reason,
+)
 from conclave.cluster.backups.destination.errors import DestinationError
 from conclave.cluster.backups.destination.s3 import models, transport
 from conclave.cluster.process import backup_credentials
@@ -95,11 +100,13 @@ class Session:
     def _configure(self) -> None:
         session = self._session
         session.register_component("data_loader", models.loader())
-        named = _first("AWS_DEFAULT_PROFILE", "AWS_PROFILE") or self._profile
+        named = first_variable("AWS_DEFAULT_PROFILE", "AWS_PROFILE") or self._profile
         if named and "AWS_ACCESS_KEY_ID" not in os.environ:  # it comes before a pod's identity
             session.set_config_variable("profile", named)
         try:
-            region = _first("AWS_REGION") or session.get_config_variable("region") or "us-east-1"
+            region = (
+                first_variable("AWS_REGION") or session.get_config_variable("region") or "us-east-1"
+            )
             validate_region_name(region)
             self._endpoint, self._ca_bundle = _endpoint(session), _ca_bundle(session)
         except BotoCoreError as error:
@@ -108,8 +115,8 @@ class Session:
                 InvalidRegionError: "export AWS_REGION, such as eu-west-1",
             }
             fix = fixes.get(type(error), f"check {' and '.join(self._files)}")
-            raise _invalid(safe_reason(str(error), ()), fix) from None
-        metadata = _first(*METADATA)
+            raise invalid(safe_reason(str(error), ()), fix) from None
+        metadata = first_variable(*METADATA)
         settings = {
             "region": region,
             "ca_bundle": self._ca_bundle,
@@ -142,7 +149,7 @@ class Session:
             client = self._session.create_client("s3", endpoint_url=self._endpoint, config=config)
         except (BotoCoreError, ValueError) as error:
             fix = f"check the AWS_* variables and {self._files[1]}"
-            raise _invalid(safe_reason(str(error), self.secrets), fix) from None
+            raise invalid(safe_reason(str(error), self.secrets), fix) from None
         transport.install(client, self._ca_bundle or True)
         return client
 
@@ -163,7 +170,7 @@ class Session:
         if not all(
             isinstance(each, str) and each.isascii() and each.isprintable() for each in values
         ):
-            raise _invalid("the credentials have a line break or a foreign character", self.renewal)
+            raise invalid("the credentials have a line break or a foreign character", self.renewal)
 
     def _find_credentials(self) -> Any:
         sources = self._session.get_component("credential_provider")
@@ -181,7 +188,8 @@ class Session:
         """The variable that names credentials other than the machine's role, even empty ones."""
         if "AWS_ACCESS_KEY_ID" in os.environ:
             return "AWS_ACCESS_KEY_ID"
-        return next(iter(own_credentials(os.environ)), self._profile and "AWS_PROFILE")
+        own = own_credentials(variables_for(self._url, os.environ))
+        return next(iter(own), self._profile and "AWS_PROFILE")
 
     def _why(self, error: Exception) -> str:
         """The output of a process and the text of an unexpected error may have the secrets."""
@@ -199,7 +207,7 @@ class Session:
             reason += f" in {self._files[0]}, and {source} excludes the machine's role"
         elif source:
             reason += ": AWS_ACCESS_KEY_ID is missing or empty"
-        elif not _first(*METADATA):
+        elif not first_variable(*METADATA):
             fix += f", or {METADATA[0]} for the role of an EC2 instance"
         return DestinationError(errno.EACCES, reason, exporting(fix))
 
@@ -215,10 +223,6 @@ class _LimitedProcess(subprocess.Popen[bytes]):
                 self.kill()
 
 
-def _first(*names: str) -> str | None:
-    return next(filter(None, map(os.environ.get, names)), None)
-
-
 def _stamp(path: str) -> tuple[int, int, int] | None:
     with suppress(OSError):
         found = os.stat(path)
@@ -227,34 +231,28 @@ def _stamp(path: str) -> tuple[int, int, int] | None:
 
 
 def _endpoint(session: Any) -> str | None:
-    """None = AWS. The message does not repeat the value, which may have a password."""
+    """None = AWS."""
     if session.get_config_variable("ignore_configured_endpoint_urls"):
         return None
     provider = ConfiguredEndpointProvider(session.full_config, session.get_scoped_config(), "s3")
-    if not (url := provider.provide() or _first("AWS_ENDPOINT")):
+    if not (url := provider.provide() or first_variable("AWS_ENDPOINT")):
         return None
-    with suppress(ValueError):
-        parts = urlsplit(url)
-        is_plain = url.isprintable() and not {*url} & {*" @?#"} and parts.port != 0
-        if parts.scheme in ("http", "https") and parts.hostname and is_plain:
-            return str(url)
     variables = ("AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT")
     name = next((each for each in variables if os.environ.get(each) == url), "endpoint_url")
-    raise _invalid(f"{name} is not a valid URL", f"set {name} to https://HOST:PORT, or http://…")
+    check_endpoint(name, url)
+    return str(url)
 
 
 def _ca_bundle(session: Any) -> str | None:
     """The default is the system's, which `SSL_CERT_FILE` replaces. None = botocore's own."""
-    if not (named := session.get_config_variable("ca_bundle") or _first("REQUESTS_CA_BUNDLE")):
+    if not (
+        named := session.get_config_variable("ca_bundle") or first_variable("REQUESTS_CA_BUNDLE")
+    ):
         return ssl.get_default_verify_paths().cafile
     try:
         ssl.create_default_context(cafile=(path := os.path.expanduser(named)))
     except OSError as error:
         why = "it has no certificate" if isinstance(error, ssl.SSLError) else error.strerror
         fix = "export AWS_CA_BUNDLE with the path of a PEM file"
-        raise _invalid(f"cannot read the CA bundle {named}: {why}", fix) from None
+        raise invalid(f"cannot read the CA bundle {named}: {why}", fix) from None
     return str(path)
-
-
-def _invalid(reason: str, fix: str) -> DestinationError:
-    return DestinationError(errno.EINVAL, reason, exporting(fix))

@@ -8,16 +8,10 @@ import pytest
 from conclave.cluster.backups.destination.interface import destination_at
 from conclave.cluster.backups.destination.s3 import objects
 from tests.support.s3_imitation import PART_BYTES_MIN
-from tests.support.s3_server import BUCKET, running_s3
+from tests.support.s3_server import BUCKET
 
-REAL = [pytest.param(each, marks=pytest.mark.e2e) for each in ("seaweedfs",)]
+REAL = [pytest.param(each, marks=pytest.mark.e2e) for each in ("seaweedfs", "azurite")]
 NUMBERS = count()
-
-
-@pytest.fixture(scope="module")
-def seaweedfs(tmp_path_factory):
-    with running_s3(tmp_path_factory.mktemp("s3")) as server:
-        yield server
 
 
 @pytest.fixture(params=["directory", "imitation", "strict imitation", *REAL])
@@ -34,7 +28,7 @@ def location(request, tmp_path, export):
             s3.page_size, s3.region = 2, "eu-north-1"
     else:
         export(**request.getfixturevalue(request.param).environment)
-    return f"s3://{BUCKET}/{name}"
+    return f"{'az' if request.param == 'azurite' else 's3'}://{BUCKET}/{name}"
 
 
 @pytest.fixture
