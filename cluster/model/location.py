@@ -20,14 +20,22 @@ class Store(NamedTuple):
     form: str
     """Of its URLs, for hints."""
     variable_prefix: str
+    endpoint_variable: str
     package: str
     extra: str
     """Of conclave. It installs the package."""
 
 
 STORES: Final = {
-    "s3": Store("S3", "s3://BUCKET/PREFIX", "AWS_", "botocore", "s3"),
-    "az": Store("Azure", "az://CONTAINER/PREFIX", "AZURE_STORAGE_", "obstore", "azure"),
+    "s3": Store("S3", "s3://BUCKET/PREFIX", "AWS_", "AWS_ENDPOINT_URL", "botocore", "s3"),
+    "az": Store(
+        "Azure",
+        "az://CONTAINER/PREFIX",
+        "AZURE_STORAGE_",
+        "AZURE_STORAGE_ENDPOINT",
+        "obstore",
+        "azure",
+    ),
 }
 """The supported ones, by the scheme of their URLs."""
 ALIASES: Final = {

@@ -60,17 +60,18 @@ def check_location(location: str, *, is_required: bool) -> None:
 
 def check_s3_url(url: str) -> None:
     """The message does not repeat the URL, which may have a password."""
-    _, bucket, prefix = split_url(url)
+    scheme, bucket, prefix = split_url(url)
+    store = STORES[scheme]
     if "@" in url and ":" in bucket:
         raise BadRequest(
-            "an S3 URL must not contain credentials",
-            hint="use s3://BUCKET/PREFIX, and export AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY",
+            f"an {store.name} URL must not contain credentials",
+            hint=f"use {store.form}, and export the key in {store.variable_prefix}* variables",
         )
     has_bad_part = prefix and {"", ".", ".."} & {*prefix.split("/")}
     if not BUCKET.fullmatch(bucket) or has_bad_part or not prefix.isprintable() or "?" in prefix:
         raise BadRequest(
-            "the S3 URL is not valid",
-            hint="use s3://BUCKET/PREFIX; for another server than AWS, export AWS_ENDPOINT_URL",
+            f"the {store.name} URL is not valid",
+            hint=f"use {store.form}; for another server, export {store.endpoint_variable}",
         )
 
 

@@ -36,7 +36,7 @@ def backup_options() -> list[click.Parameter]:
             type=Location(file_okay=False, resolve_path=True),
             metavar="DIR",
             help="Directory for scheduled backups, outside of the data directory, or "
-            "s3://BUCKET/PREFIX.",
+            "s3://BUCKET/PREFIX, or az://CONTAINER/PREFIX.",
         ),
         click.Option(
             ["--backup-lag", "backup_lag_ms"],
