@@ -35,8 +35,8 @@ def backup_options() -> list[click.Parameter]:
             ["--backup-to"],
             type=Location(file_okay=False, resolve_path=True),
             metavar="DIR",
-            help="Directory for scheduled backups, outside of the data directory, or "
-            "s3://BUCKET/PREFIX, or az://CONTAINER/PREFIX.",
+            help="Directory for scheduled backups, outside of the data directory, or a URL: "
+            "s3://BUCKET/PREFIX or az://CONTAINER/PREFIX.",
         ),
         click.Option(
             ["--backup-lag", "backup_lag_ms"],

@@ -11,6 +11,7 @@ from botocore import exceptions
 from conclave.cluster.backups.destination.bucket import exporting, safe_reason
 from conclave.cluster.backups.destination.errors import DestinationError, ObjectError
 from conclave.cluster.backups.destination.s3.session import Session
+from conclave.cluster.backups.destination.s3.transport import first_cause
 from conclave.cluster.model.hints import Hint
 
 REJECTED: Final = frozenset(
@@ -85,9 +86,7 @@ def _fix(code: str, status: int, action: str) -> str:
 
 def no_response(error: Exception, session: Session, endpoint: str) -> DestinationError:
     """The error for a request that has failed in this process, or on its way."""
-    cause: BaseException = getattr(error, "kwargs", {}).get("error") or error
-    while inner := cause.__cause__ or next(filter(_is_error, cause.args), None):
-        cause = inner
+    cause = first_cause(error)
     why = getattr(cause, "verify_message", None) or getattr(cause, "strerror", None) or cause
     why = safe_reason(str(why), session.secrets)
     server = "://".join(urlsplit(endpoint)[:2])
@@ -101,7 +100,3 @@ def no_response(error: Exception, session: Session, endpoint: str) -> Destinatio
         return DestinationError(errno.EINVAL, why, Hint("check the name of the bucket"))
     why = "timed out" if isinstance(cause, TimeoutError) else why
     return DestinationError(errno.EHOSTUNREACH, f"no response from {server}: {why}", SERVER_HINT)
-
-
-def _is_error(value: object) -> bool:
-    return isinstance(value, BaseException)

@@ -41,6 +41,7 @@ ROLES: Final = ("container-role", "iam-role")
 """botocore's names for the sources that belong to the machine."""
 OLD_FILES: Final = ("ec2-credentials-file", "boto-config")
 METADATA: Final = ("AWS_EC2_METADATA_SERVICE_ENDPOINT", "AWS_METADATA_ENDPOINT")
+CA_BUNDLES: Final = ("SSL_CERT_FILE", "REQUESTS_CA_BUNDLE")
 SECRETS: Final = ("AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN", "AWS_CONTAINER_AUTHORIZATION_TOKEN")
 KEYS: Final = "export AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"
 
@@ -244,10 +245,8 @@ def _endpoint(session: Any) -> str | None:
 
 
 def _ca_bundle(session: Any) -> str | None:
-    """The default is the system's, which `SSL_CERT_FILE` replaces. None = botocore's own."""
-    if not (
-        named := session.get_config_variable("ca_bundle") or first_variable("REQUESTS_CA_BUNDLE")
-    ):
+    """The default is the system's. None = botocore's own."""
+    if not (named := session.get_config_variable("ca_bundle") or first_variable(*CA_BUNDLES)):
         return ssl.get_default_verify_paths().cafile
     try:
         ssl.create_default_context(cafile=(path := os.path.expanduser(named)))

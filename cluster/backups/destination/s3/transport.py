@@ -28,6 +28,8 @@ HIDDEN_BYTES_PER_S = 32 << 10
 """A proxy may take a body at once, and pass it on at this rate. The response gets that time too."""
 ANNOUNCED_BYTES_MIN: Final = 1 << 20
 """A smaller body is sent without `Expect: 100-continue`, which costs a round trip."""
+STALLS_MAX: Final = 2
+"""A request that times out gets fewer attempts than one that fails at once."""
 
 on_sent: ContextVar[Callable[[int], None] | None] = ContextVar("on_sent", default=None)
 """Is called with the bytes of the present request's body that were sent."""
@@ -53,8 +55,23 @@ def install(client: Any, ca_bundle: str | bool) -> None:
         return http.send(request)
 
     client.meta.events.register("before-send.s3", send)
+    client.meta.events.register("needs-retry.s3", _give_up_if_dead)
     for operation in ("PutObject", "UploadPart", "DeleteObjects"):
         client.meta.events.register(f"before-call.s3.{operation}", _add_checksum)
+
+
+def first_cause(error: BaseException) -> BaseException:
+    """The error of the socket, which botocore and urllib3 have wrapped."""
+    cause: BaseException = getattr(error, "kwargs", {}).get("error") or error
+    while inner := [e for e in (cause.__cause__, *cause.args) if isinstance(e, BaseException)]:
+        cause = inner[0]
+    return cause
+
+
+def _give_up_if_dead(attempts: int, caught_exception: Exception | None, **_: object) -> None:
+    error = caught_exception
+    if error and attempts >= STALLS_MAX and isinstance(first_cause(error), TimeoutError):
+        raise error
 
 
 def _steps(body: IO[bytes]) -> Iterator[bytes]:

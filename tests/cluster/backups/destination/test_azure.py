@@ -90,7 +90,7 @@ def test_cluster_comes_back_from_a_container(azurite, export, tmp_path):
             until(lambda: first.client.call("snapshot.flush")["saved"], "the saved changes", 30)
 
         with Cluster.up(1, name="again", port_base=free_block(3), seed_path=f"{URL}/prod") as again:
-            assert again.kv.get("key") == "value"
+            assert again.kv.get("key") == b"value"
 
 
 @pytest.mark.parametrize(

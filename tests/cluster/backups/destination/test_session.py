@@ -208,7 +208,7 @@ def test_malformed_variable_is_explained(s3, export, name, value):
 def test_private_ca_is_trusted_only_if_it_is_named(s3, export, tmp_path, name):
     certificates = ServerCertificates(tmp_path / "tls")
     with imitated_s3(certificates) as s3:
-        export(**s3.environment, AWS_CA_BUNDLE="", REQUESTS_CA_BUNDLE=None)
+        export(**s3.environment, AWS_CA_BUNDLE="", **dict.fromkeys(session.CA_BUNDLES))
         assert "export AWS_CA_BUNDLE" in failure()
 
         export(**{name: certificates.ca})

@@ -1,6 +1,7 @@
 """A slow link to S3 only takes longer, and a dead one is noticed. The limits are scaled down."""
 
 import os
+import socket
 import time
 from math import inf
 
@@ -51,6 +52,20 @@ def test_stalled_transfer_fails(s3, transfer, monkeypatch, export):
 
     with pytest.raises(DestinationError, match=f"no response from {s3.endpoint}: timed out"):
         transfer()
+
+
+def test_server_that_does_not_respond_is_asked_twice(destination, monkeypatch):
+    monkeypatch.setattr(bucket, "STALL_S", 0.2)
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        monkeypatch.setenv("AWS_ENDPOINT_URL", f"http://127.0.0.1:{silent.getsockname()[1]}")
+        with pytest.raises(DestinationError, match="timed out"):
+            destination.sizes()
+
+        silent.setblocking(False)
+        for _ in range(2):
+            silent.accept()[0].close()
+        with pytest.raises(BlockingIOError):
+            silent.accept()
 
 
 def test_broken_download_goes_on_where_it_has_ended(s3, destination):
