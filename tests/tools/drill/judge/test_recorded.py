@@ -9,6 +9,9 @@ import msgspec
 import pytest
 
 from conclave.tools.check import History
+from conclave.tools.cli.framework.exit import Failure
+from conclave.tools.cli.framework.session import Session
+from conclave.tools.cli.service_drills import print_findings
 from conclave.tools.drill.judge.judge import measure_run
 from conclave.tools.drill.judge.symptom import Trial
 from conclave.tools.drill.judge.weakness import verdict
@@ -73,3 +76,14 @@ def test_restart_is_counted_and_is_no_death() -> None:
     (service,) = measured("is-restarted")[1].services
 
     assert (service.outcome, service.restarts) == ("passed", 1)
+
+
+def test_error_of_several_weaknesses_names_the_worst_one() -> None:
+    found = {}
+    for name in ("endpoint", "deaf-leader"):
+        recorded, report = measured(name)
+        fault = CASES[name].fault
+        found[fault] = verdict(recorded.trial(fault), report)
+
+    with pytest.raises(Failure, match=r"the worst: two leaders .* fault \d: pause .*web-\d"):
+        print_findings(Session(), "web", found)
