@@ -76,6 +76,7 @@ def leader_kill(seed: int = 42, *, faults: int = 5, slower_ms: float = 0.0) -> R
             "cluster": {"election-timeout": "300ms"},
         },
         plan=PLAN,
+        longest_outage_ms=max(gaps),
         probe_interval_ms=10.0,
         injections=tuple(one for i in range(faults) for one in _round(i)),
         failovers=failovers,
