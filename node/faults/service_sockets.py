@@ -13,6 +13,7 @@ from __future__ import annotations
 import asyncio
 import os
 import re
+from collections.abc import Iterable
 from contextlib import suppress
 from ipaddress import IPv4Address, IPv6Address, ip_address
 from pathlib import Path
@@ -67,8 +68,13 @@ def _stat_of(pid: int) -> list[bytes]:
 
 def sockets_of(pid: int) -> frozenset[int]:
     """The inode numbers of all sockets that a process and its descendants hold."""
+    return sockets_in((pid, *processes_below(pid)))
+
+
+def sockets_in(pids: Iterable[int]) -> frozenset[int]:
+    """The inode numbers of the sockets that these processes hold."""
     found = set[int]()
-    for process in (pid, *processes_below(pid)):
+    for process in pids:
         with suppress(OSError), os.scandir(f"/proc/{process}/fd") as descriptors:
             for descriptor in descriptors:
                 with suppress(OSError):  # closed in the meantime

@@ -17,7 +17,7 @@ COMMAND_S = 300.0
 DRILL = """
 workload: {rate: 50/s, linearizable: 20/s, serializable: 10/s, timeout: 5s}
 steady: {for: 0s, operations_min: 1/s, patience: 1m}
-steps: [{sleep: 500ms}, {exec: "true"}]
+steps: [{sleep: 500ms}, {pause: {nodes: any-follower, for: 100ms}}]
 """
 
 

@@ -3,22 +3,22 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import AbstractContextManager, contextmanager
+from collections.abc import Callable, Mapping, Sequence
+from itertools import groupby
 from pathlib import Path
-from shlex import quote
-from typing import TYPE_CHECKING, Any, cast
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 import click
 
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.model.errors import NotRunning
-from conclave.cluster.model.hints import command, separated
+from conclave.cluster.model.external import check_may_drill
+from conclave.cluster.model.hints import separated
+from conclave.tools.cli.drill_result import summary, writing
 from conclave.tools.cli.framework.chosen_cluster import connect
 from conclave.tools.cli.framework.errors import failure_from
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session
-from conclave.tools.cli.launch_progress import tilde
 from conclave.tools.cli.options.connection import load_token
 from conclave.tools.cli.options.tls_options import client_files
 from conclave.tools.terminal.progress_bar import ProgressBar
@@ -27,11 +27,14 @@ from conclave.tools.terminal.view.table import columns, printable
 if TYPE_CHECKING:
     from click.shell_completion import CompletionItem
 
+    from conclave.cluster.settings.config import ClusterConfig
+    from conclave.tools.cli.target_run import Control, Visit
     from conclave.tools.drill.judge.symptom import Trial
     from conclave.tools.drill.report.document import Report
-    from conclave.tools.drill.run.footprint import Footprint
+    from conclave.tools.drill.run.batch import Batch
     from conclave.tools.drill.run.runner import OnProgress
     from conclave.tools.scenario.plan.drill import Drill
+    from conclave.tools.scenario.run.consent import Consent
 
 
 FILES = (".yaml", ".yml", ".json", ".toml", ".py")
@@ -97,8 +100,46 @@ def with_kubernetes(drill: Drill, wanted: bool) -> Drill:
     return msgspec.structs.replace(drill, kubernetes=KubernetesPlan())
 
 
+class Prepared(NamedTuple):
+    """Drills that can work on their cluster."""
+
+    drills: list[Drill]
+    cluster: ClusterClient | ClusterConfig | Visit
+    consent: Consent
+
+
+def prepare(session: Session, drills: Sequence[Drill], options: Mapping[str, Any]) -> Prepared:
+    """Choose the cluster of drills, and refuse those that cannot work on it. Nothing is changed.
+
+    Raises:
+        ClusterError, Failure: the reason for the refusal.
+    """
+    from msgspec.structs import replace
+
+    from conclave.tools.drill.run.cluster import new_cluster
+    from conclave.tools.drill.run.preflight import preflight
+    from conclave.tools.scenario.run.consent import Consent
+
+    drills = [with_services(drill, options["services"], options["more"]) for drill in drills]
+    consent = Consent.of(options)
+    if options.get("target"):
+        from conclave.tools.cli.target_run import plan_visit
+
+        visit = plan_visit(drills, options)
+        # On a target, that option allows only a kill.
+        return Prepared(visit.drills, visit, consent._replace(allow_data_loss=False))
+    running = cluster_for(session, drills[0], options)
+    if running is None:
+        consent = consent._replace(allow_data_loss=True)
+    cluster = running or new_cluster(drills[0], options.get("nodes"))
+    for drill, _ in groupby(replace(drill, seed=0) for drill in drills):
+        preflight(drill, cluster, consent)
+    return Prepared(drills, cluster, consent)
+
+
 def run_all(
     session: Session,
+    batch: Batch,
     drills: list[Drill],
     options: Mapping[str, Any],
     trial: Trial | None = None,
@@ -109,68 +150,49 @@ def run_all(
     Args:
         trial: the run of `conclave drill service` that is replayed.
         file: that of the drills, for the line of a step that fails.
-
-    Raises:
-        Failure: a drill did not pass; the worst one decides the exit code.
     """
+    from conclave.cluster.settings.config import ClusterConfig
     from conclave.tools.drill.run.batch import run_drills, with_seed
     from conclave.tools.drill.run.cluster import open_cluster
-    from conclave.tools.drill.run.footprint import footprint, growth_lines
+    from conclave.tools.drill.run.footprint import growth_lines
     from conclave.tools.drill.run.weakness import with_checks_of
     from conclave.tools.scenario.plan.position import locator, nowhere
-    from conclave.tools.scenario.run.consent import Consent
     from conclave.tools.scenario.run.secret import naming_variables
 
-    drills = [
-        with_services(with_seed(drill, options["seed"]), options["services"], options["more"])
-        for drill in drills
-    ]
-    if options["dry_run"]:
-        show_plans(session, drills)
-        return
-    opened: AbstractContextManager[tuple[ClusterClient, Path]]
-    locate = locator(file) if file else nowhere
-    target_state, consent = None, Consent.of(options)
-    if options.get("target"):
-        from conclave.tools.cli.target_run import open_outside
-
-        drills, opened, target_state = open_outside(session, drills, options)
-        consent = consent._replace(allow_data_loss=False)  # on a target, it allows only a kill
-    else:
-        running = cluster_for(session, drills[0], options)
-        if running is None or drills[0].cluster is not None:
-            consent = consent._replace(allow_data_loss=True)
-        opened = open_cluster(drills[0], running, session.note)
-    ended: list[tuple[Path, Report]] = []
-    try:
-        with naming_variables(*drills), opened as (client, root):
-            first = last = footprint(client.status())
-            reports = options["report_dir"] or root
-            with ProgressBar(drills[0].name, shown=session.draws) as gauge:
-                begin, command_exit = announcer(session, gauge), options.get("command_exit")
-                runs = run_drills(
-                    drills,
-                    client,
-                    reports,
-                    begin,
-                    target_state,
-                    command_exit,
-                    consent=consent,
-                    locate=locate,
-                )
-                for folder, report in with_checks_of(trial, client, runs) if trial else runs:
-                    ended.append((folder, report))
-                    last = footprint(client.status())
-                    gauge.move(len(ended), len(drills))
-                    if not session.json:
-                        with gauge.lifted():
-                            session.done({}, summary(session, folder, report))
-    finally:  # also after an interruption
-        if session.json and ended:
-            session.result(runs_document(ended, first, last), [])
+    batch.waiting = [with_seed(drill, options["seed"]) for drill in drills]
+    locate, target_state = locator(file) if file else nowhere, None
+    with naming_variables(*drills):
+        drills, cluster, consent = prepare(session, batch.waiting, options)
+        if options["dry_run"]:
+            show_plans(session, drills)
+            return
+        batch.waiting = drills
+        if isinstance(cluster, ClusterConfig):
+            batch.begin()  # the start of its own cluster is a part of the run
+        opened: Control
+        if isinstance(cluster, ClusterClient | ClusterConfig):
+            opened = open_cluster(cluster, session.note)
+        else:
+            opened, target_state = cluster.open(session, options["yes"])
+        with opened as (client, root), ProgressBar(drills[0].name, shown=session.draws) as gauge:
+            batch.root = batch.root or root
+            runs = run_drills(
+                drills,
+                client,
+                batch,
+                announcer(session, gauge),
+                target_state,
+                options.get("command_file"),
+                consent=consent,
+                locate=locate,
+            )
+            for folder, report in with_checks_of(trial, client, runs) if trial else runs:
+                gauge.move(len(batch.ended), len(drills))
+                if not session.json:
+                    with gauge.lifted():
+                        session.done({}, summary(session, folder, report))
     if len(drills) > 1:
-        session.note("\n".join(columns(growth_lines(first, last), session.err.width)))
-    check_passed(ended)
+        session.note("\n".join(columns(growth_lines(*batch.footprints), session.err.width)))
 
 
 def cluster_for(session: Session, drill: Drill, options: Mapping[str, Any]) -> ClusterClient | None:
@@ -183,7 +205,8 @@ def cluster_for(session: Session, drill: Drill, options: Mapping[str, Any]) -> C
 
     running = None if options["own"] else running_cluster(session)
     if not running or drill.cluster:
-        return running
+        return None
+    check_may_drill(running.status())
     if not (lack := Consent.of(options).on(running.status()).lack_for(drill)):
         return running
     name, hint = printable(drill.name), f"to run it on {running.name!r}, add {lack.options}"
@@ -209,31 +232,25 @@ def with_services(drill: Drill, names: Sequence[str], more: str) -> Drill:
     return msgspec.structs.replace(drill, services={**added, **drill.services})
 
 
-def run_outside(session: Session, drill: Drill, options: Mapping[str, Any]) -> None:
-    """Put a drill's load on any etcd, without faults, and check the answers and the budget.
-
-    Raises:
-        Failure: the drill did not pass.
-    """
-    from datetime import UTC, datetime
-
-    from conclave.tools.drill.report.archive import new_folder, standalone_reports
+def run_outside(session: Session, batch: Batch, drill: Drill, options: Mapping[str, Any]) -> None:
+    """Put a drill's load on any etcd, without faults, and check the answers and the budget."""
     from conclave.tools.drill.run.batch import with_seed
-    from conclave.tools.drill.run.rejudge import save_run
     from conclave.tools.drill.run.runner import observe_etcd
 
-    session.warn([f"--endpoints runs only the load and the checks of {drill.name}, and no step"])
     drill = with_seed(drill, options["seed"])
-    endpoints = options["endpoints"].split(",")
-    root = options["report_dir"] or standalone_reports()
-    folder = new_folder(root, drill.name, datetime.now(UTC))
-    tls, token = client_files(options, None), load_token(session, options)
+    batch.waiting, tls = [drill], client_files(options, None)
+    if options["dry_run"]:
+        show_plans(session, [drill])
+        return
+    session.warn([f"--endpoints runs only the load and the checks of {drill.name}, and no step"])
+    endpoints, token = options["endpoints"].split(","), load_token(session, options)
+    folder = batch.begin()
     with ProgressBar(drill.name, shown=session.draws) as gauge:
         show_step = announcer(session, gauge)(drill)
         report = observe_etcd(drill, endpoints, tls, folder, options["period"], show_step, token)
-    save_run(report, folder)
-    session.result(report_document(report), summary(session, folder, report))
-    check_passed([(folder, report)])
+    batch.finish(report)
+    if not session.json:
+        session.done({}, summary(session, folder, report))
 
 
 def running_cluster(session: Session) -> ClusterClient | None:
@@ -282,40 +299,6 @@ def announcer(session: Session, gauge: ProgressBar) -> Callable[[Drill], OnProgr
     return announce
 
 
-def summary(session: Session, folder: Path, report: Report) -> list[str]:
-    """The report for a terminal, and the path of the complete one."""
-    from conclave.tools.drill.report.archive import handle
-    from conclave.tools.drill.view.text import report_lines
-
-    path = str(folder / "report.html")
-    where = tilde(path) if quote(path) == path else quote(path)
-    replay = command("drill.replay", handle(folder), c=session.cluster)
-    return [*report_lines(report, session.out), f"report: {where}    {replay}"]
-
-
-def check_passed(ended: Sequence[tuple[Path, Report]]) -> None:
-    """Check that all drills passed.
-
-    Args:
-        ended: each report with its folder.
-
-    Raises:
-        Failure: with the worst headline, and the exit code of the worst outcome.
-    """
-    from conclave.tools.drill.report.archive import handle
-    from conclave.tools.drill.report.document import SEVERITY
-    from conclave.tools.drill.report.gravity import run_order
-
-    failed = [run for run in ended if run[1].exit_code]
-    if failed:
-        folder, worst = min(failed, key=lambda run: run_order(run[1]))
-        text = worst.reasons[0] if worst.reasons else worst.outcome
-        if len(ended) > 1:
-            text = f"{len(failed)} of {len(ended)} runs did not pass: {worst.name}: {text}"
-        code = max((report.exit_code for _, report in failed), key=SEVERITY.index)
-        raise Failure(text, code=Exit(code), hint=command("drill.report", handle(folder)))
-
-
 def export(reports: Sequence[Report], junit: Path | None, github: bool) -> None:
     """Write reports for JUnit and GitHub Actions."""
     if junit is not None:
@@ -344,47 +327,11 @@ def append_job_summary(text: str) -> None:
         file.write(text)
 
 
-@contextmanager
-def writing(path: Path | str) -> Iterator[None]:
-    """Turn an OSError into a failure that names the file.
-
-    Raises:
-        Failure: the file cannot be written.
-    """
-    try:
-        yield
-    except OSError as error:
-        raise Failure(
-            f"cannot write {path}",
-            cause=error.strerror or str(error),
-            hint="choose a path in an existing, writable directory",
-        ) from error
-
-
 def document_of(drill: Drill) -> dict[str, Any]:
     """A drill as JSON, with the keys of drill files."""
     from conclave.tools.scenario.plan.file import drill_document
 
     return drill_document(drill)
-
-
-def report_document(report: Report) -> dict[str, Any]:
-    """The content of report.json."""
-    import msgspec
-
-    found = msgspec.to_builtins(report)
-    return cast("dict[str, Any]", found)
-
-
-def runs_document(
-    ended: Sequence[tuple[Path, Report]], first: Footprint, last: Footprint
-) -> dict[str, Any]:
-    """The report of one drill, or a list with the memory, files and threads of the cluster."""
-    rows = [{**report_document(report), "folder": str(folder)} for folder, report in ended]
-    if len(rows) == 1:
-        return rows[0]
-    growth = {"first": first, "last": last}
-    return {"schema": "conclave/drill-runs.v1", "runs": rows, "footprint": growth}
 
 
 def complete_drill(

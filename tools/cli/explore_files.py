@@ -14,7 +14,8 @@ import click
 import msgspec
 
 from conclave.atomic_file import replacing, unique_draft
-from conclave.tools.cli.drill_run import append_job_summary, writing
+from conclave.tools.cli.drill_result import writing
+from conclave.tools.cli.drill_run import append_job_summary
 from conclave.tools.explore.model.scenario import ONE_NODE, Scenario
 from conclave.tools.explore.report.document import SearchReport
 from conclave.tools.explore.report.origin import (

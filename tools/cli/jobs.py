@@ -43,7 +43,7 @@ def run_together(
     environment: Mapping[str, str],
     on_alone: Callable[[], None],
     own_variables: Mapping[str, str] | None = None,
-    on_first_exit: Callable[[], None] | None = None,
+    note_first: Callable[[int | None], None] = lambda _: None,
 ) -> list[int]:
     """Run commands at the same time; return their exit codes, or 128 + the signal that ended them.
 
@@ -53,7 +53,7 @@ def run_together(
     Args:
         on_alone: called when only the first command still runs.
         own_variables: only for the first command.
-        on_first_exit: called when the first command has exited.
+        note_first: gets the process ID of the first command, and None when it has exited.
 
     Raises:
         Failure: a command cannot be executed.
@@ -68,6 +68,7 @@ def run_together(
             running[pid] = number
             if leads:
                 pass_terminal(os.getpgrp(), pid)
+        note_first(next(iter(running)))
         while running:
             received = signal.sigwaitinfo(AWAITED)
             if received.si_signo != signal.SIGCHLD:
@@ -83,8 +84,8 @@ def run_together(
                 code = os.waitstatus_to_exitcode(status)
                 number = running.pop(pid)
                 codes[number] = code if code >= 0 else 128 - code
-                if number == 0 and on_first_exit is not None:
-                    on_first_exit()
+                if number == 0:
+                    note_first(None)
                 if leads:
                     pass_terminal(pid, os.getpgrp())
                 if list(running.values()) == [0]:

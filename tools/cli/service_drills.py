@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from contextlib import nullcontext
-from pathlib import Path
 from typing import Any
 
 import msgspec
@@ -15,6 +14,7 @@ import msgspec
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.client.permission import COMPACTION_HINT
 from conclave.cluster.host.stack_trace import log_excerpt
+from conclave.cluster.model.external import check_may_drill
 from conclave.cluster.model.hints import command
 from conclave.tools.cli.drill_run import announcer, show_plans
 from conclave.tools.cli.framework.exit import Exit, Failure
@@ -22,7 +22,7 @@ from conclave.tools.cli.framework.session import Session
 from conclave.tools.drill.judge.weakness import Finding, not_testable
 from conclave.tools.drill.library.weakness import ROLLS_BACK, USUAL, WEAKNESSES, service_drill
 from conclave.tools.drill.report.gravity import worst_first
-from conclave.tools.drill.run.batch import with_seed
+from conclave.tools.drill.run.batch import Batch, with_seed
 from conclave.tools.drill.run.cluster import lock_cluster
 from conclave.tools.drill.run.service_trace import how_to_trace
 from conclave.tools.drill.run.weakness import find_weaknesses, subject_of, tracing
@@ -42,23 +42,26 @@ LOG_LINES = 6
 
 def drill_service(
     session: Session,
+    batch: Batch,
     client: ClusterClient,
     service: str,
     named: Sequence[str],
     options: Mapping[str, Any],
+    found: dict[str, Finding],
 ) -> None:
-    """Run the drills, and print what each has found.
+    """Run the drills.
 
     Args:
         named: keys of `WEAKNESSES`; () = the usual ones.
+        found: gets the result for each fault. It is complete before the clean-up begins.
 
     Raises:
         NoSuchNode: the cluster has no such service.
         BadRequest: the service has no probe.
-        Failure: a named fault lacks consent, a weakness was found, or a drill could not decide.
+        Failure: a named fault lacks consent.
     """
     subject, faults = subject_of(client, service, options["allowed"]), named or USUAL
-    found = {
+    found |= {
         fault: why for fault in faults if (why := not_testable(fault, subject, named=bool(named)))
     }
     drills = {
@@ -79,8 +82,10 @@ def drill_service(
             found[fault] = Finding(reason=f"it {lack.deed}: add {lack.options}")
             session.note(f"the fault {fault!r} is left out, because {found[fault].reason}")
             del drills[fault]
+    batch.waiting = list(drills.values())
     if options["dry_run"]:
-        show_plans(session, list(drills.values()))
+        check_may_drill(client.status())
+        show_plans(session, batch.waiting)
         return
     if "restore" in drills:
         session.warn([ROLLS_BACK])
@@ -90,17 +95,18 @@ def drill_service(
         tracing(client, subject, session.note) if traces else nullcontext(),
         ProgressBar(service, shown=session.draws) as gauge,
     ):
-        root: Path = options["report_dir"] or usual
+        batch.root = batch.root or usual
         untraced = traces and client.traces([service])["untraced"]
         for fault, each in find_weaknesses(
-            client, subject, drills, root, announcer(session, gauge), consent, traces=traces
+            client, subject, drills, batch, announcer(session, gauge), consent, traces=traces
         ):
             found[fault] = each
             gauge.move(len(found), len(faults))
+        for fault in dict.fromkeys(faults):  # in the order of the table
+            found[fault] = found.pop(fault)
     if untraced and any(each.found for each in found.values()):
         hint = how_to_trace(service, ServicePlan()).on(client.name)
         session.note(f"To see the requests behind a weakness: {hint}")
-    print_findings(session, service, {fault: found[fault] for fault in faults})
 
 
 def print_findings(session: Session, service: str, found: Mapping[str, Finding]) -> None:

@@ -42,7 +42,7 @@ from conclave.tools.drill.view.target import state_lines
 from conclave.tools.scenario.errors import BadDrill
 from conclave.tools.scenario.plan.drill import Abort, Drill
 from conclave.tools.scenario.plan.step import Heal, Resume, Start
-from conclave.tools.scenario.plan.validate import validate_drill
+from conclave.tools.scenario.plan.validate import require_defined_services, validate_drill
 from conclave.tools.scenario.plan.variable import as_written
 from conclave.tools.terminal.view.table import columns, printable
 from conclave.wording import format_duration
@@ -52,22 +52,42 @@ Control = AbstractContextManager[tuple[ClusterClient, Path]]
 
 
 class Visit(NamedTuple):
-    """Drills that the user has agreed to."""
+    """Drills that can work on a target, and what they may do there."""
 
     drills: list[Drill]
     """The drills, with the abort limits of the target added."""
-    control: Control
-    """The context in which conclave controls the members."""
-    state: Callable[[], TargetState]
-    """Returns the state of the target after a drill."""
+    path: Path
+    target: Target
+    members: list[LiveMember]
+    trials: Sequence[Trial]
+    abilities: Abilities
+    permission: Permission
+
+    def open(self, session: Session, yes: bool) -> tuple[Control, Callable[[], TargetState]]:
+        """Print the plan and ask. Return the context in which conclave controls the members, and a
+        function that returns the state of the target after a drill.
+
+        Raises:
+            Failure: the answer is no, or the cluster is no longer healthy.
+        """
+        drills, path, target, members, trials, abilities, permission = self
+        for line in plan_lines(target, members, drills, abilities, permission, session.err.width):
+            session.note(line)
+        names = ", ".join(dict.fromkeys(drill.name for drill in drills))
+        confirm(session, f"run {names} on the etcd of {path.name}", yes, "nothing was changed")
+        if not yes:  # the question may have been open for long
+            members = healthy_members(target, path, drills)
+        state = partial(final_state, target, members)
+        control = controlled(target, members, trials, permission, session.note)
+        return telling_state(session, control, state), state
 
 
-def open_outside(session: Session, drills: Sequence[Drill], options: Mapping[str, Any]) -> Visit:
-    """Check drills and their target, and ask before anything is done.
+def plan_visit(drills: Sequence[Drill], options: Mapping[str, Any]) -> Visit:
+    """Check drills and their target. Nothing is changed.
 
     Raises:
         BadDrill: the file is no target, or a step cannot work there, or may damage its data.
-        Failure: the cluster is not healthy or not reached, or the answer is no.
+        Failure: the cluster is not healthy or not reached.
     """
     path = options["target"]
     flags = {"quorum_loss": options["allow_quorum_loss"], "compaction": options["allow_compaction"]}
@@ -75,6 +95,7 @@ def open_outside(session: Session, drills: Sequence[Drill], options: Mapping[str
     for drill in drills:
         validate_drill(drill, list(target.members))
         refuse_impossible(drill, abilities_of(target), **flags)
+        require_defined_services(drill, "a target")
     members = healthy_members(target, path, drills)
     trials = try_commands(target)
     abilities = tried_abilities(trials, path, drills, flags)
@@ -82,17 +103,7 @@ def open_outside(session: Session, drills: Sequence[Drill], options: Mapping[str
     permission = permission_for(limited, abilities, **flags, prefixes=options["prefixes"])
     if not options["allow_data_loss"] and (risk := next(risks(members, permission.faults), "")):
         raise BadDrill(risk, hint="upgrade it to 3.5.6 or newer, or add --allow-data-loss")
-    for line in plan_lines(target, members, limited, abilities, permission, session.err.width):
-        session.note(line)
-    names = ", ".join(dict.fromkeys(drill.name for drill in drills))
-    confirm(
-        session, f"run {names} on the etcd of {path.name}", options["yes"], "nothing was changed"
-    )
-    if not options["yes"]:  # the question may have been open for long
-        members = healthy_members(target, path, drills)
-    state = partial(final_state, target, members)
-    control = controlled(target, members, trials, permission, session.note)
-    return Visit(limited, telling_state(session, control, state), state)
+    return Visit(limited, path, target, members, trials, abilities, permission)
 
 
 def healthy_members(target: Target, path: Path, drills: Sequence[Drill]) -> list[LiveMember]:
@@ -145,7 +156,7 @@ def refuse(path: Path, reasons: Sequence[str], hint: Hint | str) -> None:
 def telling_state(
     session: Session, control: Control, state: Callable[[], TargetState]
 ) -> Iterator[tuple[ClusterClient, Path]]:
-    """Print the state of the target if a drill ends without a report, which would have it."""
+    """Print the state of the target if an error ends a drill, whose report then lacks it."""
     began = False
     try:
         with control as opened:

@@ -33,8 +33,8 @@ def traced_command(
     name: str,
     taken: Collection[str],
     consent: Consent,
-) -> Iterator[dict[str, str]]:
-    """Yield the variables of a new tap. At the end, close it and print its trace.
+) -> Iterator[tuple[str, dict[str, str]]]:
+    """Yield the name and the variables of a new tap. At the end, close it and print its trace.
 
     Args:
         name: that of the tap, if it is free; else `NAME2`, and so on.
@@ -49,7 +49,7 @@ def traced_command(
         tap = _open_free(client, name, used, stack)
         stack.enter_context(printed_trace(session, client, status, tap["name"], consent))
         try:
-            yield tap["variables"] | {TRACED: status["cluster"]}
+            yield tap["name"], tap["variables"] | {TRACED: status["cluster"]}
         finally:
             with suppress(ClusterError):  # the command may have stopped the cluster
                 client.trace_close(tap["name"])

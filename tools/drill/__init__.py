@@ -4,6 +4,7 @@
     library/   the drills that come with conclave
     run/       carries out the steps and undoes them, whatever happens
     probe/     the clients that put load on the cluster, in a process of their own
+    usage/     whether the user's programs use the cluster
     judge/     recorded history ──► figures, verdict and exit code
     explain/   the requests of services around each finding
     report/    the report, and the folders that keep it

@@ -73,7 +73,7 @@ def test_own_cluster_gets_no_entry(tmp_path, engine):
     with at_home(tmp_path) as home, Cluster.up(1, engine=engine) as cluster:
         cluster.kv.put("k", "old")
         cluster.kv.put("k", "new")
-        dry_runs = ("snapshot restore saved.db --dry-run", "drill run follower-kill --dry-run")
+        dry_runs = ("snapshot restore saved.db --dry-run", "drill run rolling-restart --dry-run")
         with EtcdClient(cluster.endpoints) as client:
             before = client.status().raftIndex
 

@@ -200,7 +200,7 @@ def test_quorum_stays_without_a_flag(operator: Operator, staging: Staging) -> No
 @pytest.mark.long
 def test_second_drill_is_refused_after_its_question(operator: Operator, staging: Staging) -> None:
     go_on = operator.home.directory / "go-on"
-    path = operator.drill({"exec": f"until [ -e {go_on} ]; do sleep 0.1; done"})
+    path = operator.drill({"exec": f"until [ -e {go_on} ]; do sleep 0.1; done"}, {"defrag": "b"})
     keyboard, terminal = os.openpty()
     waiting = subprocess.Popen(
         operator.command(path),

@@ -283,6 +283,7 @@ def test_webhooks_and_aggregated_apis_work_without_user_namespaces(home):
     service = {"run": "bin/manager --only-webhooks"}
     steps = "kubectl get --raw /apis/stock.example.com/v1", CREATE, IS_REFUSED
     file = drill_with(service, *({"exec": each} for each in steps)) | {"cluster": {"nodes": 1}}
+    file["steps"].insert(0, {"pause": {"nodes": "n1", "for": "100ms"}})
     file["kubernetes"]["install"].append("api.yaml")
 
     result = run(home, "drill", "run", "file.yaml", file=file, within=NO_NAMESPACES)

@@ -7,7 +7,8 @@ from typing import Any
 
 import click
 
-from conclave.tools.cli.drill_run import announcer, report_document
+from conclave.tools.cli.drill_result import report_document
+from conclave.tools.cli.drill_run import announcer
 from conclave.tools.cli.framework.chosen_cluster import connect
 from conclave.tools.cli.framework.command import Command
 from conclave.tools.cli.framework.exit import Exit, Failure

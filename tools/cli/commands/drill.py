@@ -14,6 +14,7 @@ import click
 from click.core import ParameterSource
 
 from conclave.cluster.model.hints import Hint, command
+from conclave.tools.cli.drill_result import junit_option, report_document, reported, summary
 from conclave.tools.cli.drill_run import (
     complete_drill,
     complete_report,
@@ -22,11 +23,10 @@ from conclave.tools.cli.drill_run import (
     file_of,
     find_drill,
     find_runnable,
-    report_document,
+    prepare,
     run_all,
     run_outside,
     running_cluster,
-    summary,
 )
 from conclave.tools.cli.framework.chosen_cluster import connect
 from conclave.tools.cli.framework.command import CommandGroup, Function, option_group
@@ -47,9 +47,12 @@ from conclave.tools.terminal.view.titled_table import titled_table
 from conclave.wording import format_bytes, format_duration
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
+    from collections.abc import Callable, Mapping, Sequence
 
+    from conclave.tools.drill.judge.weakness import Finding
     from conclave.tools.drill.report.archive import Summary
+    from conclave.tools.drill.run.batch import Batch
+    from conclave.tools.scenario.plan.drill import Drill
     from conclave.tools.terminal.view.colour import Paint
 
 
@@ -154,45 +157,6 @@ def new_command(session: Session, path: Path, origin: str) -> None:
     session.done(document, [f"{path} written; next: {command('drill.run', str(path))}"])
 
 
-@drill_command.command("validate", short_help="Validate a drill without running it.")
-@drill_argument
-@click.option(
-    "-n",
-    "--nodes",
-    type=click.IntRange(1),
-    default=3,
-    show_default=True,
-    help="Number of nodes in the cluster.",
-)
-@pass_session
-def validate_command(session: Session, name: str, nodes: int) -> None:
-    """Check a drill's syntax and whether its steps can work, without running it."""
-    from conclave.tools.drill.run.cluster import unique_cluster_name
-    from conclave.tools.drill.run.kubernetes import plane_of
-    from conclave.tools.drill.run.requirements import require_kubernetes
-    from conclave.tools.scenario.plan.drill import ClusterPlan
-    from conclave.tools.scenario.plan.position import naming_lines
-    from conclave.tools.scenario.plan.validate import validate_drill, validate_new_cluster
-    from conclave.tools.scenario.run.cluster import cluster_config
-    from conclave.tools.scenario.run.kube_programs import require_programs
-    from conclave.tools.scenario.run.secret import naming_variables
-
-    drill = find_drill(session, name)
-    plan, judges = (
-        drill.cluster or ClusterPlan(nodes=nodes),
-        bool(drill.services or drill.kubernetes),
-    )
-    with naming_variables(drill), naming_lines(Path(name)):
-        config = cluster_config(plan, unique_cluster_name(), judges_service=judges)
-        if drill.cluster is None:
-            validate_drill(drill, config.names)
-        else:
-            validate_new_cluster(drill, config)
-        require_kubernetes(drill.services)
-        require_programs(plane_of(drill), None)
-    session.done(document_of(drill), [f"{drill.name} can run on {config.nodes} nodes"])
-
-
 @drill_command.command("schema", short_help="Print the JSON Schema of drill files.")
 @pass_session
 def schema_command(session: Session) -> None:
@@ -212,14 +176,8 @@ def seed_option(default: str) -> Callable[[Function], Function]:
     )
 
 
-run_options = option_group(
+cluster_options = option_group(
     click.option("--own", is_flag=True, help="Use a new cluster, even if one is running."),
-    click.option("--dry-run", is_flag=True, help="Print the plan without running it."),
-    click.option(
-        "--report-dir",
-        type=PathType(file_okay=False, path_type=Path),
-        help="Directory for reports.  [default: in the cluster's data directory]",
-    ),
     click.option(
         "--service",
         "services",
@@ -229,15 +187,102 @@ run_options = option_group(
         help="Also measure how the drill affects this service (see `conclave service`); "
         "repeatable.",
     ),
-    values_option,
     click.option("--with", "more", hidden=True, default="{}", help="Services as JSON."),
+)
+result_options = option_group(
+    click.option("--dry-run", is_flag=True, help="Check and print the plan without running it."),
     click.option(
-        "--command-exit",
-        hidden=True,
-        type=PathType(path_type=Path),
-        help="The file in which `conclave run` notes the exit of its command.",
+        "--report-dir",
+        type=PathType(file_okay=False, path_type=Path),
+        help="Directory for reports.  [default: in the cluster's data directory]",
+    ),
+    junit_option,
+    values_option,
+)
+target_options = option_group(
+    click.option(
+        "--target",
+        type=PathType(dir_okay=False, path_type=Path),
+        help="Use the external etcd cluster that this file describes; see `conclave target`.",
+    ),
+    click.option(
+        "--allow-quorum-loss",
+        is_flag=True,
+        help="With --target: allow steps that make the cluster lose quorum.",
+    ),
+    click.option(
+        "--allow-writes",
+        "prefixes",
+        multiple=True,
+        metavar="PREFIX",
+        help="With --target: allow your programs to write under this prefix; repeatable.",
     ),
 )
+kube_option = click.option("--kube", is_flag=True, help="Add a Kubernetes control plane.")
+
+
+def check_target_options(options: Mapping[str, Any]) -> None:
+    """Refuse options that do not fit `--target`.
+
+    Raises:
+        click.UsageError: one of them was typed.
+    """
+    if options["target"] and (options.get("endpoints") or options["own"]):
+        raise click.UsageError("--target cannot be used with --endpoints or --own")
+    if not all(prefix and prefix.isprintable() for prefix in options["prefixes"]):
+        raise click.UsageError("--allow-writes requires a key prefix, such as /shop/")
+
+
+def refuse_external_kubernetes(name: str, drill: Drill, options: Mapping[str, Any]) -> None:
+    """Raise a `Failure` if a drill would start a control plane on an external etcd."""
+    for option in ("target", "endpoints"):
+        if options.get(option) and drill.kubernetes:
+            what = "--kube" if options["kube"] else f"the key 'kubernetes' of {name}"
+            raise Failure(
+                f"--{option} cannot be used with {what}",
+                code=Exit.USAGE,
+                cause="a control plane would write to the keys of an external etcd",
+                hint=command("drill.run", name, kube=options["kube"]),
+            )
+
+
+@drill_command.command("validate", short_help="Validate a drill without running it.")
+@drill_argument
+@click.option(
+    "-n", "--nodes", type=click.IntRange(1), help="Check against a new cluster of this size."
+)
+@target_options
+@kube_option
+@cluster_options
+@data_loss_option
+@compaction_option
+@pass_session
+def validate_command(session: Session, /, name: str, **options: Any) -> None:
+    """Check that a drill can work, without running it.
+
+    The checks are those of `conclave drill run` with the same options, against the cluster that it
+    would use.
+    """
+    from conclave.cluster.client.client import ClusterClient
+    from conclave.cluster.settings.config import ClusterConfig
+    from conclave.tools.scenario.plan.position import naming_lines
+    from conclave.tools.scenario.run.secret import naming_variables
+
+    if options["nodes"] and options["target"]:
+        raise click.UsageError("--target cannot be used with --nodes")
+    check_target_options(options)
+    options["own"] |= options["nodes"] is not None
+    drill = find_drill(session, name, kube=options["kube"])
+    refuse_external_kubernetes(name, drill, options)
+    with naming_variables(drill), naming_lines(Path(name)):
+        match prepare(session, [drill], options).cluster:
+            case ClusterConfig() as config:
+                where = f"{config.nodes} nodes"
+            case ClusterClient() as client:
+                where = f"the running cluster {client.name!r}"
+            case visit:
+                where = f"the etcd of {printable(visit.path.name)}"
+    session.done(document_of(drill), [f"{drill.name} can run on {where}"])
 
 
 def refuse_endpoint_options() -> None:
@@ -279,33 +324,29 @@ def refuse_endpoint_options() -> None:
     show_default=True,
     help="With --endpoints: duration of the load.",
 )
-@click.option(
-    "--target",
-    type=PathType(dir_okay=False, path_type=Path),
-    help="Run the drill on the external etcd cluster that this file describes; see `conclave "
-    "target`.",
-)
-@click.option(
-    "--allow-quorum-loss",
-    is_flag=True,
-    help="With --target: allow steps that make the cluster lose quorum.",
-)
-@click.option(
-    "--allow-writes",
-    "prefixes",
-    multiple=True,
-    metavar="PREFIX",
-    help="With --target: allow your programs to write under this prefix; repeatable.",
-)
+@target_options
 @click.option("--yes", is_flag=True, help="With --target: skip the confirmation prompt.")
-@click.option("--kube", is_flag=True, help="Run the drill with a Kubernetes control plane.")
+@kube_option
 @client_tls_options
 @user_options
 @seed_option("the drill's seed, or random")
-@run_options
+@cluster_options
+@result_options
 @data_loss_option
 @compaction_option
 @found_option
+@click.option(
+    "--command-file",
+    hidden=True,
+    type=PathType(path_type=Path),
+    help="The file in which `conclave run` describes its command.",
+)
+@click.option(
+    "--run-dir",
+    hidden=True,
+    type=PathType(path_type=Path),
+    help="The directory that `conclave run` has created for the report.",
+)
 @pass_session
 def run_command(session: Session, /, name: str, repeat: int, found: bool, **options: Any) -> None:
     """Run a drill on the running cluster, or on a new one if none is running.
@@ -315,35 +356,27 @@ def run_command(session: Session, /, name: str, repeat: int, found: bool, **opti
     """
     from conclave.tools.scenario.plan.position import naming_lines
 
-    if options["target"] and (options["endpoints"] or options["own"]):
-        raise click.UsageError("--target cannot be used with --endpoints or --own")
-    if not all(prefix and prefix.isprintable() for prefix in options["prefixes"]):
-        raise click.UsageError("--allow-writes requires a key prefix, such as /shop/")
+    check_target_options(options)
     if not options["endpoints"]:
         refuse_endpoint_options()
     elif options["services"]:
         raise click.UsageError(
             "--service cannot be used with --endpoints: it requires a conclave cluster"
         )
-    find = find_drill if options["dry_run"] else find_runnable
-    drill = find(session, name, found=found, kube=options["kube"])
     if options["endpoints"] and options["allow_data_loss"]:
         raise click.UsageError("--allow-data-loss cannot be used with --endpoints")
-    for option in ("target", "endpoints"):
-        if options[option] and drill.kubernetes:
-            what = "--kube" if options["kube"] else f"the key 'kubernetes' of {name}"
-            raise Failure(
-                f"--{option} cannot be used with {what}",
-                code=Exit.USAGE,
-                cause="a control plane would write to the keys of an external etcd",
-                hint=command("drill.run", name, kube=options["kube"]),
-            )
-    if options["endpoints"] and not options["dry_run"]:
-        run_outside(session, drill, options)
-    else:
-        file = file_of(name)
+
+    def work(batch: Batch) -> None:
+        find = find_drill if options["dry_run"] else find_runnable
+        drill, file = find(session, name, found=found, kube=options["kube"]), file_of(name)
+        refuse_external_kubernetes(name, drill, options)
+        if options["endpoints"]:
+            run_outside(session, batch, drill, options)
+            return
         with naming_lines(file) if file else nullcontext():
-            run_all(session, [drill] * repeat, options, file=file)
+            run_all(session, batch, [drill] * repeat, options, file=file)
+
+    reported(session, name, options, work)
 
 
 @drill_command.command("chaos", short_help="Inject random faults.")
@@ -355,7 +388,11 @@ def run_command(session: Session, /, name: str, repeat: int, found: bool, **opti
     show_default=True,
     help="Total duration of the run.",
 )
-@click.option("--faults", metavar="KIND,…", help="Fault types to inject.  [default: all]")
+@click.option(
+    "--faults",
+    metavar="KIND,…",
+    help="Fault types to inject.  [default: all that the engine supports]",
+)
 @click.option(
     "--every",
     default="3s..8s",
@@ -379,7 +416,8 @@ def run_command(session: Session, /, name: str, repeat: int, found: bool, **opti
     help="Number of nodes, if a new cluster is started.",
 )
 @seed_option("random")
-@run_options
+@cluster_options
+@result_options
 @pass_session
 def chaos_command(session: Session, /, **options: Any) -> None:
     """Inject random faults for a given time. `conclave drill replay` repeats them.
@@ -387,7 +425,7 @@ def chaos_command(session: Session, /, **options: Any) -> None:
     Long runs are checked in separate windows. At the end, the cluster's memory, file and thread
     usage is compared with that at the start.
     """
-    from conclave.tools.drill.plan.chaos import KINDS, windows
+    from conclave.tools.drill.plan.chaos import ETCD_KINDS, KINDS, windows
     from conclave.tools.drill.run.batch import draw_seed
     from conclave.tools.scenario.plan.notation import read_range
 
@@ -395,24 +433,28 @@ def chaos_command(session: Session, /, **options: Any) -> None:
         every_ms = read_range(options["every"])
     except ValueError as error:
         raise click.BadParameter(str(error), param_hint="--every") from error
-    running = None if options["own"] else running_cluster(session)
-    status = running.status() if running is not None else None
-    names = [node["name"] for node in status["nodes"]] if status is not None else []
-    chosen = options["faults"].split(",") if options["faults"] else list(KINDS)
+    chosen = options["faults"].split(",") if options["faults"] else []
     for kind in chosen:
         if kind not in KINDS:
             raise click.BadParameter(
                 f"unknown fault {kind!r}; use {', '.join(KINDS)}", param_hint="--faults"
             )
-    drills = windows(
-        options["seed"] or draw_seed(),
-        chosen,
-        every_ms,
-        options["period"],
-        options["window"],
-        names or [f"n{number}" for number in range(1, options["nodes"] + 1)],
-    )
-    run_all(session, drills, {**options, "seed": None})
+
+    def work(batch: Batch) -> None:
+        running = None if options["own"] else running_cluster(session)
+        status = running.status() if running else None
+        names = [node["name"] for node in status["nodes"]] if status else []
+        drills = windows(
+            options["seed"] or draw_seed(),
+            chosen or (ETCD_KINDS if status and status["engine"] == "etcd" else list(KINDS)),
+            every_ms,
+            options["period"],
+            options["window"],
+            names or [f"n{number}" for number in range(1, options["nodes"] + 1)],
+        )
+        run_all(session, batch, drills, {**options, "seed": None})
+
+    reported(session, "chaos", options, work)
 
 
 @drill_command.command("service", short_help="Test a service for common etcd client bugs.")
@@ -437,14 +479,8 @@ def chaos_command(session: Session, /, **options: Any) -> None:
     is_flag=True,
     help="Do not restart the service with a trace for the drills, and without one afterwards.",
 )
-@click.option("--dry-run", is_flag=True, help="Print the drills without running them.")
-@click.option(
-    "--report-dir",
-    type=PathType(file_okay=False, path_type=Path),
-    help="Directory for reports.  [default: in the cluster's data directory]",
-)
+@result_options
 @compaction_option
-@values_option
 @pass_session
 def service_command(session: Session, /, name: str, faults: str | None, **options: Any) -> None:
     """Run the built-in service drills against service NAME of the running cluster.
@@ -456,7 +492,7 @@ def service_command(session: Session, /, name: str, faults: str | None, **option
 
     Exit codes: 0 none found, 10 found, 12 inconclusive or nothing tested.
     """
-    from conclave.tools.cli.service_drills import drill_service
+    from conclave.tools.cli.service_drills import drill_service, print_findings
     from conclave.tools.drill.library.weakness import WEAKNESSES
 
     chosen = faults.split(",") if faults else []
@@ -466,7 +502,13 @@ def service_command(session: Session, /, name: str, faults: str | None, **option
         if fault not in WEAKNESSES:
             known = ", ".join(WEAKNESSES)
             raise click.BadParameter(f"unknown fault {fault!r}; use {known}", param_hint="--faults")
-    drill_service(session, connect(session, writes=True), name, chosen, options)
+    found: dict[str, Finding] = {}
+
+    def work(batch: Batch) -> None:
+        client = connect(session, writes=True)
+        drill_service(session, batch, client, name, chosen, options, found)
+
+    reported(session, "service", options, work, lambda _: print_findings(session, name, found))
 
 
 @drill_command.command("replay", short_help="Replay the run recorded in a report.")
@@ -477,11 +519,12 @@ def service_command(session: Session, /, name: str, faults: str | None, **option
     help="Skip the confirmation prompt for a report outside your data directory.",
 )
 @seed_option("the report's seed")
-@run_options
+@cluster_options
+@result_options
 @data_loss_option
 @compaction_option
 @pass_session
-def replay_command(session: Session, /, run: str, yes: bool, **options: Any) -> None:
+def replay_command(session: Session, /, run: str, **options: Any) -> None:
     """Replay the run recorded in a report, with the same random choices and checks.
 
     The report lists the nodes and delays that were chosen, and --seed does not change them.
@@ -492,16 +535,12 @@ def replay_command(session: Session, /, run: str, yes: bool, **options: Any) -> 
     from conclave.tools.cli.drill_replay import replay
     from conclave.tools.drill.report.archive import find
 
-    replay(session, find(run), yes, options)
+    reported(session, "replay", options, lambda it: replay(session, it, find(run), options))
 
 
 @drill_command.command("report", short_help="Print or export a report.")
 @click.argument("runs", metavar="[REPORT]...", shell_complete=complete_report, nargs=-1)
-@click.option(
-    "--junit",
-    type=PathType(dir_okay=False, path_type=Path),
-    help="Write a JUnit XML file for CI.",
-)
+@junit_option
 @click.option("--github", is_flag=True, help="Append the report to the GitHub Actions job summary.")
 @pass_session
 def report_command(

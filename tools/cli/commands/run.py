@@ -11,6 +11,7 @@ import json
 import os
 import shutil
 from collections.abc import Callable, Mapping, Sequence
+from pathlib import Path
 from shlex import join
 from typing import TYPE_CHECKING, Any
 
@@ -19,6 +20,7 @@ import msgspec
 from click.core import ParameterSource
 
 from conclave.cluster.client.client import ClusterClient
+from conclave.cluster.host.reports import REPORT
 from conclave.cluster.model import hints
 from conclave.cluster.model.errors import NotRunning
 from conclave.cluster.model.hints import Hint, then
@@ -30,7 +32,8 @@ from conclave.cluster.settings.variables import (
     with_cluster,
 )
 from conclave.start import python_command
-from conclave.tools.cli.drill_run import complete_drill, find_drill
+from conclave.tools.cli.drill_result import junit_option, reported
+from conclave.tools.cli.drill_run import complete_drill, find_drill, with_services
 from conclave.tools.cli.framework.chosen_cluster import created_name
 from conclave.tools.cli.framework.command import CONTEXT_SETTINGS, Command
 from conclave.tools.cli.framework.exit import Exit, Failure
@@ -42,7 +45,7 @@ from conclave.tools.cli.options.file_options import file_option, image_option, u
 from conclave.tools.cli.options.probe_option import budget_of, probe_option
 from conclave.tools.cli.options.setting_sources import preset_options
 from conclave.tools.cli.own_tap import ENDPOINTS, TRACED
-from conclave.tools.drill.run.command_exit import ExitFile
+from conclave.tools.drill.usage.command_file import CommandFile
 from conclave.tools.scenario.run.consent import Consent
 from conclave.tools.settings.cluster_options.config import (
     OPTION_SECTIONS,
@@ -56,13 +59,14 @@ from conclave.tools.terminal.view.table import printable
 if TYPE_CHECKING:
     from conclave.cluster.model.document import StatusDocument
     from conclave.cluster.settings.config import ClusterConfig
+    from conclave.tools.drill.run.batch import Batch
     from conclave.tools.scenario.plan.drill import Drill
 
 SERVICE = "cmd"
 """The name that CMD has in its trace, and in the drill if it runs as a service."""
 NOT_HERE = ("size", "attach", "retain")
-Tracing = contextlib.AbstractContextManager[dict[str, str] | None]
-"""Gives the variables that only CMD gets."""
+Tracing = contextlib.AbstractContextManager[tuple[str, dict[str, str]] | None]
+"""Gives the name of CMD's tap, and the variables that only CMD gets."""
 
 
 @click.command(
@@ -70,7 +74,7 @@ Tracing = contextlib.AbstractContextManager[dict[str, str] | None]
     cls=Command,
     params=[option for option in up_options() if option.name not in NOT_HERE],
     sections={
-        "Drill": ("drill", "service", "probe", "budget", "allow-compaction"),
+        "Drill": ("drill", "service", "probe", "budget", "allow-compaction", "junit"),
         **OPTION_SECTIONS,
     },
     context_settings=CONTEXT_SETTINGS | {"allow_interspersed_args": False},
@@ -95,6 +99,7 @@ Tracing = contextlib.AbstractContextManager[dict[str, str] | None]
     help="Maximum acceptable impact on the service, such as unavailable_max=1s or failed_max=1%.",
 )
 @compaction_option
+@junit_option
 @click.option("--trace", is_flag=True, help="Print CMD's requests to stderr when it exits.")
 @values_option
 @click.option("--kube", is_flag=True, help="Start a Kubernetes control plane and set KUBECONFIG.")
@@ -116,8 +121,59 @@ Tracing = contextlib.AbstractContextManager[dict[str, str] | None]
 @image_option
 @click.argument("command", metavar="[--] CMD...", nargs=-1, required=True, type=click.UNPROCESSED)
 @click.pass_context
-def run_command(
+def run_command(ctx: click.Context, /, **options: Any) -> None:
+    """Start a cluster, run CMD with the endpoints in its environment, and stop the cluster.
+
+    The command exits with CMD's exit code. By default, it creates a new cluster and deletes the
+    data afterwards. With -c NAME, it uses that cluster, keeps its data, and leaves it running if it
+    was already running.
+
+    With --drill, the drill injects faults while CMD uses the cluster. CMD may run longer than the
+    drill. If CMD succeeds, the command exits with the drill's exit code. If CMD does not use the
+    cluster after the first fault, nothing was tested, and the drill is inconclusive.
+
+    To run a long-running program as a service, use --service or --probe, or pass {port} as an
+    argument to CMD ({port} is replaced with a free port). The service runs until the drill
+    finishes, and the report shows its outages. The drill fails if the service exits early, does not
+    respond after the last fault, or exceeds a --budget.
+    """
+    session, codes = ctx.ensure_object(Session), list[int]()
+
+    def conclude(_: object = None) -> None:
+        if code := next(filter(None, codes), Exit.DONE):
+            ctx.exit(code)
+
+    check_options(options)
+    if (drill := options["drill"]) is not None:
+        reported(session, drill, options, lambda it: run(ctx, it, codes, **options), conclude)
+    else:
+        run(ctx, None, codes, **options)
+        conclude()
+
+
+def check_options(options: Mapping[str, Any]) -> None:
+    """Refuse options that do not fit together.
+
+    Raises:
+        click.UsageError: with their names.
+    """
+    of_drill = ("service", "probes", "limits", "allow_compaction", "junit")
+    if options["drill"] is None and any(options[name] for name in of_drill):
+        raise click.UsageError(
+            "--service, --probe, --budget, --allow-compaction and --junit require --drill"
+        )
+    if (options["files"] or options["unmounted"]) and not options["deployment"]:
+        raise click.UsageError("--file and --unmounted require --deployment")
+    if options["limits"] and not options["probes"] and not has_port(options["command"]):
+        raise click.UsageError("--budget requires --probe to measure the service's availability")
+    if options["images"] and options["drill"] is not None:
+        raise click.UsageError("--image cannot be used with --drill; add 'images' to the drill")
+
+
+def run(
     ctx: click.Context,
+    batch: Batch | None,
+    codes: list[int],
     /,
     command: tuple[str, ...],
     drill: str | None,
@@ -133,54 +189,40 @@ def run_command(
     images: dict[str, str],
     **options: Any,
 ) -> None:
-    """Start a cluster, run CMD with the endpoints in its environment, and stop the cluster.
+    """Do the work of `conclave run`.
 
-    The command exits with CMD's exit code. By default, it creates a new cluster and deletes the
-    data afterwards. With -c NAME, it uses that cluster, keeps its data, and leaves it running if it
-    was already running.
-
-    With --drill, the drill injects faults while CMD uses the cluster. CMD may run longer than the
-    drill. If CMD succeeds, the command exits with the drill's exit code. If CMD exits before the
-    first fault, nothing was tested, and the drill is inconclusive.
-
-    To run a long-running program as a service, use --service or --probe, or pass {port} as an
-    argument to CMD ({port} is replaced with a free port). The service runs until the drill
-    finishes, and the report shows its outages. The drill fails if the service exits early, does not
-    respond after the last fault, or exceeds a --budget.
+    Args:
+        batch: gets the run of the drill; None = there is no drill.
+        codes: gets the exit codes of CMD and of the drill, before the cluster stops.
     """
-    require_program(command[0])
     session = ctx.ensure_object(Session)
-    if drill is None and (service or probes or limits or options["allow_compaction"]):
-        raise click.UsageError(
-            "--service, --probe, --budget and --allow-compaction require --drill"
-        )
-    if (files or unmounted) and not deployment:
-        raise click.UsageError("--file and --unmounted require --deployment")
+    require_program(command[0])
     file_options = FileOptions(files, unmounted)
     kube = kube or bool(install or deployment or images)
     judged = drill is not None and (service or probes or deployment or has_port(command))
-    if limits and not probes and not has_port(command):
-        raise click.UsageError("--budget requires --probe to measure the service's availability")
     plan = None if drill is None else find_drill(session, drill, kube=kube)
-    if images and plan is not None:
-        raise click.UsageError("--image cannot be used with --drill; add 'images' to the drill")
-    more = ["--kube"] if kube else []
+    more, as_service = ["--kube"] if kube else [], "{}"
     if drill is not None and judged:
         keys = {"deployment": deployment, **msgspec.to_builtins(file_options)} if deployment else {}
-        more += ["--with", service_text(command, probes, limits, trace=trace, keys=keys)]
+        as_service = service_text(command, probes, limits, trace=trace, keys=keys)
     install_on = installer(ctx, install, images, deployment, plan) if install or images else None
     words = list(command)
     if deployment or images:
         words = stand_in_command(deployment or "", command, file_options)
-    exit_file = ExitFile()
-    more += [] if judged else ["--command-exit", exit_file.path]
+    command_file = CommandFile()
+    more += ["--with", as_service] if judged else ["--command-file", command_file.path]
     more += ["--json"] if session.json else []
-    consent = consent_for(plan, options, is_own=not named_here(ctx) and options["data"] is None)
+    is_own = not named_here(ctx) and options["data"] is None
+    consent = consent_for(plan, options, is_own=is_own)
     more += consent.options()
     commands = [] if judged else [words]
-    commands += [] if drill is None or plan is None else [drill_command(drill, plan, *more)]
     judges = judged or (plan is not None and bool(plan.services or plan.kubernetes))
     config = config_of(ctx, session, options, usual_leader_loss="etcd" if judges else "fast")
+    if batch is not None and drill is not None and plan is not None:
+        check_drill(drill, with_services(plan, (), as_service), config if is_own else None)
+        batch.waiting = [plan]
+        more += ["--run-dir", str(batch.begin())]
+        commands.append(python_command("conclave.tools.cli", "drill", "run", drill, *more))
     forget_credentials(config, is_named=named_here(ctx))
     timeout_s = options["timeout"] and options["timeout"] / 1_000
     launched = launch_cluster(session, config, timeout_s=timeout_s, owner=os.getpid(), level=STEPS)
@@ -199,18 +241,32 @@ def run_command(
         tracing: Tracing = contextlib.nullcontext(None)
         if trace:
             tracing = tracing_of(session, client, status, plan, consent, as_service=bool(judged))
-        with tracing as own_variables:
-            codes = run_together(
+        with tracing as tap:
+            if tap is not None:
+                command_file.note_tap(tap[0])
+            codes += run_together(
                 commands,
                 environment,
                 lambda: session.note(
                     f"the drill has finished, but {printable(command[0])} is still running; "
                     "press Ctrl-C to stop it, or use --service to stop it with the drill"
                 ),
-                own_variables,
-                exit_file.note_exit,
+                tap[1] if tap else None,
+                command_file.note_process,
             )
-    ctx.exit(next(filter(None, codes), Exit.DONE))
+            if batch is not None:
+                require_report(batch, codes[-1])
+
+
+def require_report(batch: Batch, code: int) -> None:
+    """End the run whose process has exited with a code.
+
+    Raises:
+        Failure: that process has left no report.
+    """
+    if not (batch.begin() / REPORT).is_file():
+        raise Failure(f"the drill's process exited with code {code}, before it had a result")
+    batch.finish()
 
 
 def stop_cluster(client: ClusterClient) -> None:
@@ -368,13 +424,19 @@ def consent_for(drill: Drill | None, options: Mapping[str, Any], *, is_own: bool
     return consent
 
 
-def drill_command(name: str, drill: Drill, *options: str) -> list[str]:
-    """The command line that runs a drill on the cluster that the environment names.
+def check_drill(name: str, drill: Drill, config: ClusterConfig | None) -> None:
+    """Refuse a drill before a cluster and CMD are started for it. The drill's own process makes the
+    other checks.
+
+    Args:
+        config: that of a new cluster; None = the cluster may exist.
 
     Raises:
-        Failure: the drill needs a cluster of its own.
+        Failure, ClusterError: the drill needs a cluster of its own, or cannot work on this one.
     """
-    from conclave.tools.drill.report.archive import standalone_reports
+    from conclave.tools.scenario.plan.position import naming_lines
+    from conclave.tools.scenario.plan.validate import validate_new_cluster
+    from conclave.tools.scenario.run.secret import naming_variables
 
     if drill.cluster is not None:
         raise Failure(
@@ -382,8 +444,9 @@ def drill_command(name: str, drill: Drill, *options: str) -> list[str]:
             code=Exit.USAGE,
             hint=then(hints.command("drill.new", "FILE", from_=name), "remove `cluster` from FILE"),
         )
-    reports = ["--report-dir", str(standalone_reports())]
-    return python_command("conclave.tools.cli", "drill", "run", name, *reports, *options)
+    if config is not None:
+        with naming_variables(drill), naming_lines(Path(name)):
+            validate_new_cluster(drill, config)
 
 
 def announce_control_plane(drill: Drill, status: StatusDocument) -> None:

@@ -16,6 +16,7 @@ from conclave.tools.drill.report.document import (
     ScriptFile,
     TargetState,
 )
+from conclave.tools.drill.usage.evidence import Usage
 from conclave.tools.scenario.measure.rollback import Rollback
 from conclave.tools.scenario.plan.drill import Budget, Steady
 
@@ -65,6 +66,8 @@ class Run(msgspec.Struct, frozen=True, kw_only=True):
     script: ScriptFile | None = None
     command_exited_ms: float | None = None
     """As in `Report`."""
+    usage: Usage = Usage()
+    """Whether the user's programs have used the cluster."""
     trial: Trial | None = None
     """The weakness that the drill has looked for, if it is one of `conclave drill service`."""
     without_fault: str = ""

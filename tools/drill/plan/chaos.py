@@ -205,3 +205,5 @@ KINDS: Final[Mapping[str, Callable[[Round], Steps]]] = {
     "clock": _clock,
 }
 """The kinds that `conclave drill chaos --faults` accepts."""
+ETCD_KINDS: Final = tuple(it for it in KINDS if it not in ("power-loss", "loss", "disk", "clock"))
+"""Those that the etcd engine supports."""

@@ -8,6 +8,7 @@ drill's own cluster are in the folder `drills` beside the clusters.
 
 from __future__ import annotations
 
+import os
 import shutil
 import time
 from collections.abc import Iterable, Sequence
@@ -23,13 +24,14 @@ from conclave.cluster.host.event import rfc3339
 from conclave.cluster.host.ownership import Untrusted, make_folder, read_found
 from conclave.cluster.host.places import data_root
 from conclave.cluster.host.reports import DRILLS, REPORT, REPORT_BYTES_MAX, RUN
-from conclave.cluster.model.hints import command, either
+from conclave.cluster.model.hints import Hint, command, either
 from conclave.tools.drill.report.document import Report, decode_report
 from conclave.tools.scenario.errors import BadDrill
 from conclave.tools.terminal.view.event_view import parse_time
 
 UNFINISHED_S: Final = 3_600.0
 """A run without a report counts as unfinished after this time without a write to its folder."""
+STAMP_LENGTH: Final = len("20260131-092107")
 ELSEWHERE: Final = either(command("drill.run", report_dir="DIR"), "make that directory writable")
 
 
@@ -111,8 +113,42 @@ def roots() -> dict[Path, str | None]:
 
 def folders() -> list[Path]:
     """Return the folders of all runs that have a report, oldest first."""
-    runs = {report.parent for root in roots() for report in root.glob(f"*/{REPORT}")}
-    return sorted(runs, key=lambda folder: folder.name)
+    return [folder for folder in _runs_in(roots()) if (folder / REPORT).is_file()]
+
+
+def _runs_in(places: Iterable[Path]) -> list[Path]:
+    """Return the runs in some folders, oldest first, also those without a report."""
+    runs = {
+        folder
+        for place in places
+        for folder in place.glob("*")
+        if os.path.isfile(folder / REPORT) or (RUN.fullmatch(folder.name) and folder.is_dir())
+    }
+    return sorted(runs, key=_age)
+
+
+def _age(folder: Path) -> tuple[str, float]:
+    """The name has the second of the start. Within it, the time of the last file decides."""
+    if not RUN.fullmatch(folder.name):
+        return folder.name, 0.0
+    try:
+        return folder.name[:STAMP_LENGTH], folder.stat().st_mtime
+    except FileNotFoundError:
+        return folder.name, 0.0
+
+
+def _with_report(folder: Path) -> Path:
+    """Return the newest run if it has a report. An earlier result must not pass for its own.
+
+    Raises:
+        BadDrill: it has none.
+    """
+    if not (folder / REPORT).is_file():
+        raise BadDrill(
+            f"the latest run, {folder.name}, has no report: it is still running, or was killed",
+            hint=Hint("name an earlier run: ", command("drill.reports")),
+        )
+    return folder
 
 
 def summaries(cluster: str | None = None) -> list[Summary]:
@@ -199,13 +235,21 @@ def find(text: str) -> Path:
         return path
     if text and path.is_file():
         return path.parent
-    known = folders()
-    matches = [folder for folder in known if text in (folder.name, drill_of(folder))] or [
-        folder for folder in known if text in folder.name
-    ]
+    known = _runs_in(roots())
+    matches = [folder for folder in known if _is_named(folder, text)]
+    if not matches and not (text and path.is_dir()):
+        matches = [folder for folder in known if text in folder.name]
     if not matches:
         raise BadDrill(f"no report found for {text or 'any drill'}", hint=command("drill.run"))
-    return matches[-1]
+    return _with_report(matches[-1])
+
+
+def _is_named(folder: Path, text: str) -> bool:
+    """Return whether a text is the name of a run or of its drill. Of the runs of a drill that began
+    in one second, all but the first have a number."""
+    stem, _, number = folder.name.rpartition("-")
+    is_numbered = number.isdecimal() and bool(stem) and folder.with_name(stem).is_dir()
+    return text in (folder.name, drill_of(folder.with_name(stem) if is_numbered else folder))
 
 
 def load_own(folder: Path) -> Report | None:
@@ -238,8 +282,11 @@ def find_all(text: str) -> list[Path]:
         BadDrill: no run matches.
     """
     path = Path(text or ".")
-    inside = [] if not text or (path / REPORT).is_file() else sorted(path.glob(f"*/{REPORT}"))
-    return [report.parent for report in inside] or [find(text)]
+    inside = [] if not text or (path / REPORT).is_file() else _runs_in([path])
+    if not inside:
+        return [find(text)]
+    _with_report(inside[-1])
+    return [folder for folder in inside if (folder / REPORT).is_file()]
 
 
 def drill_of(folder: Path) -> str:

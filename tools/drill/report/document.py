@@ -97,7 +97,7 @@ class Injection(msgspec.Struct, frozen=True, kw_only=True):
     """The fault had no effect: it affected no message, connection, write, failpoint or running
     process. It counts for no metric."""
     failed: bool = False
-    """The step is a command that failed with `allow_failure`. It does not count as a test."""
+    """The step is a command that failed with `allow_failure`."""
     between_members: bool = False
     """The fault was active only on links between members."""
     warning: str = ""
@@ -633,7 +633,7 @@ class Report(msgspec.Struct, frozen=True, kw_only=True):
     """How the members replaced a dead leader, as `conclave up --leader-loss`. A report without
     this key is read with the default of its engine, so the value is never ""."""
     nodes: int
-    """Number of nodes."""
+    """Number of nodes; 0 = the run ended without a measurement, so all counts are 0."""
     endpoints: dict[str, str] = {}
     """The name of the node at each endpoint."""
     before: ClusterBefore | None = None
@@ -713,6 +713,11 @@ class Report(msgspec.Struct, frozen=True, kw_only=True):
         first_ms = min((each.at_ms for each in self.injections if each.took_effect), default=0.0)
         during_steps = self.steady_ms is not None and gap.ended_ms > self.steady_ms
         return during_steps or gap.injection is not None or gap.began_ms >= first_ms
+
+    @property
+    def is_measured(self) -> bool:
+        """Whether it has metrics. A run that ended before its final read has only reasons."""
+        return self.nodes > 0
 
     @property
     def write_gaps_ms(self) -> list[float]:

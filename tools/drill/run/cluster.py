@@ -15,45 +15,45 @@ from conclave.cluster.directories.lock import check_may_change
 from conclave.cluster.host.reports import DRILLS, LOCK
 from conclave.cluster.model.errors import Conflict
 from conclave.cluster.model.external import check_may_drill
+from conclave.cluster.settings.config import ClusterConfig
 from conclave.tools.drill.report.archive import standalone_reports
-from conclave.tools.drill.run.kubernetes import plane_of
-from conclave.tools.drill.run.requirements import require_kubernetes
 from conclave.tools.scenario.plan.drill import ClusterPlan, Drill
-from conclave.tools.scenario.plan.validate import validate_new_cluster
 from conclave.tools.scenario.run.cluster import cluster_config, own_cluster
-from conclave.tools.scenario.run.kube_programs import require_programs
 from conclave.transport.claim import Claim, Claimed
+
+
+def new_cluster(drill: Drill, nodes: int | None = None) -> ClusterConfig:
+    """Return the configuration of a drill's own cluster.
+
+    Args:
+        nodes: its size, unless the drill has the key `cluster`.
+
+    Raises:
+        BadDrill: the settings under that key are invalid.
+    """
+    return cluster_config(
+        drill.cluster or (ClusterPlan(nodes=nodes) if nodes else ClusterPlan()),
+        unique_cluster_name(),
+        judges_service=bool(drill.services or drill.kubernetes),
+    )
 
 
 @contextmanager
 def open_cluster(
-    drill: Drill, running: ClusterClient | None, on_progress: Callable[[str], None]
+    cluster: ClusterClient | ClusterConfig, on_progress: Callable[[str], None]
 ) -> Iterator[tuple[ClusterClient, Path]]:
-    """Provide the cluster for a drill, and the folder for its reports.
-
-    Args:
-        running: the running cluster; None = start a new one.
+    """Lock a running cluster, or start a new one. Yields it with the folder for its reports.
 
     Raises:
         Conflict: another drill runs on the cluster.
-        BadDrill: the drill cannot work on the cluster.
-        NoSuchNode: the drill needs a service of a running cluster.
-        NoProgram: this machine lacks a program of Kubernetes that the drill needs.
+        StartFailed: the new cluster did not start.
     """
-    require_kubernetes(drill.services)
-    require_programs(plane_of(drill), None if drill.cluster else running)
-    if drill.cluster is None and running is not None:
-        with lock_cluster(running) as folder:
-            yield running, folder
-        return
-    config = cluster_config(
-        drill.cluster or ClusterPlan(),
-        unique_cluster_name(),
-        judges_service=bool(drill.services or drill.kubernetes),
-    )
-    validate_new_cluster(drill, config)
-    with own_cluster(config, on_progress) as client:
-        yield client, standalone_reports()
+    if isinstance(cluster, ClusterConfig):
+        with own_cluster(cluster, on_progress) as client:
+            yield client, standalone_reports()
+    else:
+        with lock_cluster(cluster) as folder:
+            yield cluster, folder
 
 
 @contextmanager

@@ -17,6 +17,7 @@ from conclave.cluster.model.document import Event
 from conclave.tools.check.history import ClockRate
 from conclave.tools.drill.report.document import Injection
 from conclave.tools.scenario.plan.step import (
+    COUNTED_FAULTS,
     NODE_STARTS,
     Command,
     Failpoint,
@@ -30,9 +31,6 @@ from conclave.tools.scenario.run.done_step import DoneStep, text_of
 
 CLOCK_SET_MS: Final = 100.0
 """A running member corrects its clock within this time after the fault."""
-COUNTED: Final = frozenset({"link", "disk", "point"})
-"""Kinds of faults that have an effect only if a message, a write or a failpoint is reached. The
-events `fault.hit` show that."""
 FOR_EVER_NS: Final = 1 << 62
 RETURNS: Final = NODE_STARTS | {"node.resumed", "service.resumed"}
 """Events after which a fault can affect a node that was down or paused."""
@@ -144,7 +142,7 @@ def _is_idle(
     if not own or any(event["type"] == "fault.hit" for event in own):
         return not done.faults
     were_inactive = bool(done.nodes) and {*done.nodes} <= inactive
-    return were_inactive or all(each.get("kind") in COUNTED for each in own)
+    return were_inactive or all(each.get("kind") in COUNTED_FAULTS for each in own)
 
 
 def _ends(done: DoneStep, events: Sequence[Event]) -> list[list[str]]:

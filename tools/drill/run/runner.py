@@ -6,8 +6,8 @@
 3. Wait until the cluster has recovered, read the final state, and judge the run.
 
 `always` also runs after a failure, Ctrl-C and SIGTERM. If this process is killed, a second one, the
-guardian (`undo`), runs it. An interrupted drill still gets a report. A second interrupt ends it
-without one.
+guardian (`undo`), runs it. A drill that is interrupted in its steps is still measured. After any
+other interrupt, the caller writes a report without measurements (`batch`).
 
 A *target* is an etcd that others run. An *objection* is the reason for which its supervisor ends
 the drill.
@@ -41,10 +41,10 @@ from conclave.tools.drill.plan.program import programs_of
 from conclave.tools.drill.probe import Live, Probe
 from conclave.tools.drill.report.document import Report, TargetState
 from conclave.tools.drill.run.cluster import is_temporary
-from conclave.tools.drill.run.command_exit import exited_ns
 from conclave.tools.drill.run.injections import timed_faults_left_ms
 from conclave.tools.drill.run.kubernetes import as_started, control_plane, discover_kinds, plane_of
 from conclave.tools.drill.run.leases import await_restored_leases
+from conclave.tools.drill.run.preflight import check_running
 from conclave.tools.drill.run.recorded_run import Access, Clock, RecordedRun, RunResult
 from conclave.tools.drill.run.rejudge import judge_recorded
 from conclave.tools.drill.run.script import Script, act_out, explain_error
@@ -57,8 +57,10 @@ from conclave.tools.drill.run.service_health import (
 from conclave.tools.drill.run.services import running_services
 from conclave.tools.drill.run.undo import Guardian, undo
 from conclave.tools.drill.run.watchdog import Watchdog
+from conclave.tools.drill.usage.command_file import read_command
+from conclave.tools.drill.usage.watch import UsageWatch
 from conclave.tools.kube.control_plane.plane import part_names
-from conclave.tools.scenario.errors import BadDrill, ExecFailed, ExecNotRun, StepFailed
+from conclave.tools.scenario.errors import ExecFailed, ExecNotRun, StepFailed
 from conclave.tools.scenario.plan.drill import Drill, Steady, Workload
 from conclave.tools.scenario.plan.position import Locate, nowhere
 from conclave.tools.scenario.plan.service import ServicePlan
@@ -71,7 +73,6 @@ from conclave.tools.scenario.plan.step import (
     path_of,
     single_steps,
 )
-from conclave.tools.scenario.plan.validate import validate_drill
 from conclave.tools.scenario.run.cluster_secrets import secrets_now
 from conclave.tools.scenario.run.cluster_values import ClusterValues
 from conclave.tools.scenario.run.consent import NO_CONSENT, Consent
@@ -111,7 +112,7 @@ def run_drill(
     directory: Path,
     on_progress: OnProgress,
     target_state: Callable[[], TargetState] | None = None,
-    command_exit: Path | None = None,
+    command_file: Path | None = None,
     *,
     consent: Consent = NO_CONSENT,
     locate: Locate = nowhere,
@@ -122,7 +123,7 @@ def run_drill(
 
     Args:
         target_state: looks at an etcd that others run, after the drill.
-        command_exit: the path of the `ExitFile` of a command that runs beside the drill.
+        command_file: the path of the `CommandFile` of a command that runs beside the drill.
         consent: what the user has agreed to. On the drill's own cluster, it includes data loss.
         locate: finds the line of a step that fails.
 
@@ -131,16 +132,12 @@ def run_drill(
         StartFailed, WaitTimeout, NoSuchNode: a service did not start, or is not known.
         NoLoad: the load could not start.
         StepFailed: `setup` failed, or the cluster ended during the drill.
-        KeyboardInterrupt, Terminated: interrupted again. The faults are undone.
+        KeyboardInterrupt, Terminated: interrupted outside of the steps. The faults are undone.
     """
     status = client.status()
     names = [node["name"] for node in status["nodes"]]
-    has_learners = any(node["role"] == "learner" for node in status["nodes"])
-    validate_drill(drill, names, has_learners=has_learners)
+    check_running(drill, status, consent)
     consent = consent.on(status)
-    if lack := consent.lack_for(drill):
-        hint = f"to run it on {client.name!r}, add {lack.options}"
-        raise BadDrill(f"{drill.name} {lack.deed}", hint=hint)
     if isinstance(drill, Script):
         drill = replace(drill, consent=consent)
     started = as_started(drill, consent)
@@ -181,15 +178,17 @@ def run_drill(
         for note in stand_in_notes(drill, client):
             say(0.0, f"note: {note}")
         guard = partial(Guardian, client, drill, names, has_new_plane=has_new_plane)
-        result = _run_steps(
-            drill, client, names, recorded.clock, recorded.probe, say, guard, locate
-        )
+        clock = recorded.clock
+        with UsageWatch(client, drill.services, command_file, clock.now_ms) as watch:
+            result = _run_steps(drill, client, names, clock, recorded.probe, say, guard, locate)
         _require_cluster(client)
         say(recorded.clock.now_ms(), "reading the final state")
-        run = replace(recorded.finish(result), without_fault=NO_FAULT)
+        run = recorded.finish(result)
+        usage = watch.usage(run.recording.began_at_ms, clock.offset_ms)
+        run = replace(run, without_fault=NO_FAULT, usage=usage)
     if target_state is not None:
         run = replace(run, target=target_state())
-    if command_exit is not None and (at_ns := exited_ns(command_exit)) is not None:
+    if command_file is not None and (at_ns := read_command(command_file).exited_ns) is not None:
         run = replace(run, command_exited_ms=run.recording.at_ms(at_ns))
     if isinstance(drill, Script):
         run = replace(run, script=drill.file)
@@ -300,8 +299,8 @@ def _run_steps(
             result.refused = bool(watchdog.reason) or _is_mistake(error)
             say(f"aborted: {result.aborted}")
         except BaseException as error:
-            result.aborted, result.interruption = INTERRUPTED, error
-            say("interrupted; interrupt again to exit without a report")
+            result.aborted, result.refused, result.interruption = INTERRUPTED, True, error
+            say("interrupted; interrupt again to exit without the measurements")
         finally:
             performer.stop()
             performer.data.close()

@@ -25,13 +25,11 @@ from conclave.cluster.settings.variables import (
 )
 from conclave.tools.drill.judge.service import ServiceRun
 from conclave.tools.drill.judge.users import ProbeResult
-from conclave.tools.drill.run.requirements import in_order
 from conclave.tools.drill.run.service_log import lines_around, timed_lines
 from conclave.tools.kube.control_plane.files import PlaneFiles
 from conclave.tools.kube.control_plane.part import APISERVER, FAKE_NODES, FAKE_NODES_PATTERN
 from conclave.tools.kube.control_plane.plane import last_port
 from conclave.tools.kube.stand_in.report import read_report
-from conclave.tools.scenario.errors import BadDrill
 from conclave.tools.scenario.measure.events import is_death
 from conclave.tools.scenario.measure.leaders import PromiseRun
 from conclave.tools.scenario.plan.service import (
@@ -42,7 +40,6 @@ from conclave.tools.scenario.plan.service import (
     service_order,
     settings_of,
 )
-from conclave.tools.terminal.view.service_view import adding_again
 
 RECORD_MS: Final = 24 * 3_600_000
 """The supervisor ends a recording after a day if neither the drill nor its guardian does."""
@@ -68,11 +65,9 @@ def running_services(
         has_images: as for `settings_of`.
 
     Raises:
-        ClusterError: a service did not start, the cluster has none of that name, or its `trace`
-            differs from the drill's.
+        ClusterError: a service did not start.
     """
     status = client.status()
-    _require_traces(plans, status)
     to_end = {name: plan for name, plan in plans.items() if not plan.added}
 
     def start(names: Sequence[str]) -> None:
@@ -97,18 +92,14 @@ def running_services(
         end_services(to_end, client)
 
 
-def _require_traces(plans: Mapping[str, ServicePlan], status: StatusDocument) -> None:
-    """A service of the cluster has its endpoints already, so a drill cannot change its trace."""
-    rows = service_rows(status)
-    for name, plan in plans.items():
-        if plan.added or name not in rows:
-            continue
-        if plan.trace not in (None, rows[name].get("trace", False)):
-            has = "without" if plan.trace else "with"
-            raise BadDrill(
-                f"services.{name}.trace: the cluster already runs service {name} {has} tracing",
-                hint=adding_again(name, "with --trace" if plan.trace else "without --trace"),
-            )
+def in_order(plans: Mapping[str, ServicePlan]) -> dict[str, ServicePlan]:
+    """Put the control plane first, and its API server before the others: they all need it."""
+
+    def place(row: tuple[str, ServicePlan]) -> int:
+        part = part_of(row[1])
+        return 0 if part == APISERVER.name else 1 if part else 2
+
+    return dict(sorted(plans.items(), key=place))
 
 
 def fitted(settings: ServiceSettings, plan: ServicePlan, status: StatusDocument) -> ServiceSettings:

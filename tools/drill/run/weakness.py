@@ -29,7 +29,7 @@ from conclave.tools.drill.judge.weakness import Finding, verdict
 from conclave.tools.drill.library.weakness import ANY_KEY, WEAKNESSES, Subject, cut_off
 from conclave.tools.drill.report.archive import handle
 from conclave.tools.drill.report.document import Report, ServiceResult
-from conclave.tools.drill.run.batch import run_drills
+from conclave.tools.drill.run.batch import Batch, run_drills
 from conclave.tools.drill.run.leases import lock_is_free, user_leases, watching_leases
 from conclave.tools.drill.run.rejudge import save_trial
 from conclave.tools.drill.run.runner import OnProgress
@@ -92,7 +92,7 @@ def find_weaknesses(
     client: ClusterClient,
     subject: Subject,
     drills: Mapping[str, Drill],
-    root: Path,
+    batch: Batch,
     begin: Callable[[Drill], OnProgress],
     consent: Consent,
     *,
@@ -105,7 +105,8 @@ def find_weaknesses(
     """
     blind = _depend_on_probes(drills, subject) and _probes_are_blind(client, subject)
     broken = False
-    for fault, drill in drills.items():
+    for place, (fault, drill) in enumerate(drills.items()):
+        batch.waiting = [*drills.values()][place:]
         if refusal := _refusal(client, drill.steps):
             yield fault, Finding(reason=refusal)
             continue
@@ -113,11 +114,12 @@ def find_weaknesses(
             with suppress(ClusterError):
                 client.restart([subject.service])
         last_words = _last_words(client, subject, consent)
-        runs = run_drills([drill], client, root, begin, consent=consent)
+        runs = run_drills([drill], client, batch, begin, consent=consent)
         trial = Trial(fault, subject, blind=blind, traces=traces)
         for folder, report, found in _evaluated(client, trial, runs):
             broken = bool(found.found) or any(map(_is_disturbed, report.services))
             yield fault, replace(found, report=handle(folder), log=found.log or last_words)
+    batch.waiting = []
 
 
 def with_checks_of(

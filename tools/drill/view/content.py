@@ -99,14 +99,16 @@ def verdict(report: Report) -> Verdict:
         tone(report),
         meaning(report),
         report.reasons,
-        facts,
-        highlights(report),
+        facts if report.is_measured else ("nothing was measured",),
+        highlights(report) if report.is_measured else [],
         report.warnings,
     )
 
 
 def sections(report: Report) -> list[Section]:
     """Return all sections. Those without content stay empty and are not shown."""
+    if not report.is_measured:
+        return [Section("drill", "Drill and environment", drill(report))]
     of_etcd, folded = " (etcd)" if report.services else "", load_is_folded(report)
     load = [
         Section("cost", f"Impact{of_etcd}", cost(report), folded),

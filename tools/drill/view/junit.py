@@ -1,4 +1,4 @@
-"""Drills as test cases in JUnit's XML format, which every CI server reads. Pure.
+"""Drills as test cases in JUnit's XML format, which every CI server reads.
 
 Each drill is a suite with one case for the outcome, for each limit of the budget and for each
 check. A case passes only if the other views give it a tick. One that is undecided or was not tested
@@ -9,8 +9,10 @@ like a pass.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from datetime import UTC, datetime
 from typing import Final
 
+from conclave.cluster.host.event import rfc3339
 from conclave.tools.drill.report.document import Outcome, Report
 from conclave.tools.drill.view.claim import Claim, budget_claim, check_claim, meaning
 from conclave.tools.drill.view.story import outcome_name
@@ -24,6 +26,23 @@ OUTCOMES: Final[dict[int, Result]] = {Outcome.BUDGET: "failure", Outcome.VIOLATE
 def junit_xml(reports: Sequence[Report]) -> str:
     """Return one document for all drills."""
     return suites_xml("conclave drills", [suite_of(report) for report in reports])
+
+
+def command_xml(reports: Sequence[Report], failure: str | None) -> str:
+    """Return the document of a command. It has a failing case exactly if the command has failed.
+
+    Args:
+        failure: why it has failed; None = it has succeeded, although a run may have tested nothing.
+    """
+    suites = [suite_of(report) for report in reports]
+    if failure is None:
+        for place, suite in enumerate(suites):
+            cases = [it._replace(result="skipped") if it.result else it for it in suite.cases]
+            suites[place] = suite._replace(cases=cases)
+    elif not any(report.exit_code for report in reports):
+        case = Case("outcome", "error", failure.partition("\n")[0], failure)
+        suites.append(Suite("drill.command", rfc3339(datetime.now(UTC)), 0.0, {}, [case], ()))
+    return suites_xml("conclave drills", suites)
 
 
 def suite_of(report: Report) -> Suite:

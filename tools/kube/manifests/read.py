@@ -32,6 +32,17 @@ COMMAND_S: Final = 300.0
 ERROR_BYTES: Final = 1_000
 
 
+def is_command(source: str) -> bool:
+    """Return whether a source is a command that prints manifests."""
+    paths = _paths_of(source)
+    return _is_script(paths[0]) if paths else len(source.split()) > 1
+
+
+def _paths_of(source: str) -> list[str]:
+    pattern = os.path.expanduser(source)
+    return [pattern] if os.path.exists(pattern) else sorted(glob(pattern))
+
+
 def read_source(
     source: str, script: str = "", variables: Mapping[str, str] | None = None
 ) -> list[Document]:
@@ -43,12 +54,10 @@ def read_source(
     Raises:
         ClusterError: it cannot be read, or has no objects.
     """
-    pattern = os.path.expanduser(source)
-    paths = [pattern] if os.path.exists(pattern) else sorted(glob(pattern))
-    if paths and not _is_script(paths[0]):
-        objects = [each for path in paths for each in _read_path(Path(path))]
-    elif paths or len(source.split()) > 1:
+    if is_command(source):
         objects = _read_output(shell_command(script or source), source, variables or {})
+    elif paths := _paths_of(source):
+        objects = [each for path in paths for each in _read_path(Path(path))]
     else:
         hint = "download it first" if "://" in source else "paths start at the working directory"
         raise BadManifest(f"{source} not found", hint=hint)

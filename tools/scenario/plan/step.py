@@ -257,8 +257,7 @@ class Exec(Shell, frozen=True, kw_only=True):
     timeout_ms: float = 60_000.0
     """The command is killed after this time, and the step fails."""
     allow_failure: bool = False
-    """Accept any exit code. A command that fails does not count as a test. `conclave explore` does
-    not retry the command after a fault."""
+    """Accept any exit code. `conclave explore` does not retry the command after a fault."""
 
 
 class Expect(Shell, frozen=True, kw_only=True):
@@ -356,7 +355,9 @@ STEP_TYPES: Mapping[str, type[Step]] = {
 }
 """Steps that hold no other steps, by their names in a drill file."""
 
-
+COUNTED_FAULTS = frozenset({"link", "disk", "point"})
+"""Kinds of faults that have an effect only if a message, a write or a failpoint is reached. The
+events `fault.hit` show that."""
 SHELL_STEPS = frozenset(name for name, kind in STEP_TYPES.items() if issubclass(kind, Shell))
 
 

@@ -127,10 +127,24 @@ def validate_new_cluster(drill: Drill, config: ClusterConfig) -> None:
         BadDrill: as `validate_drill` and `refuse_unsupported`.
         NoSuchNode: the drill needs a service of a running cluster.
     """
+    require_defined_services(drill, "the drill starts a new cluster, which")
+    validate_drill(drill, config.names)
+    validate_engine(drill, config)
+
+
+def require_defined_services(drill: Drill, cluster: str) -> None:
+    """Refuse a drill that needs a service of its cluster, which has none.
+
+    Args:
+        cluster: the subject of the message.
+
+    Raises:
+        NoSuchNode, BadDrill: with the name of the service.
+    """
     for name, plan in drill.services.items():
         if not plan.added and name not in _kube_names(drill):
             raise NoSuchNode(
-                f"the drill starts a new cluster, which has no service {name!r}",
+                f"{cluster} has no service {name!r}",
                 hint=f"add 'run' to the drill's service {name}, or use a running cluster",
                 data={"key": f"services.{name}"},
             )
@@ -144,18 +158,31 @@ def validate_new_cluster(drill: Drill, config: ClusterConfig) -> None:
                 hint=f"add {unknown[0]} to 'services'",
                 data={"key": f"services.{name}.{key}"},
             )
-    validate_drill(drill, config.names)
-    if config.engine == "etcd":
-        certificates = config.tls.client_cert_auth or bool(config.tls.trusted_ca_file)
-        traced = service_selectors(
-            {
-                name: plan
-                for name, plan in drill.services.items()
-                if plan.group or is_traced(plan, client_certificates=certificates)
-            }
-        )
-        for path, steps in (("steps", drill.steps), ("always", drill.always)):
-            refuse_unsupported(steps, path, client_links=config.relays_clients, traced=traced)
+
+
+def validate_engine(drill: Drill, config: ClusterConfig, traced: Collection[str] = ()) -> None:
+    """Refuse a drill with a step that the cluster's engine does not support.
+
+    Args:
+        traced: the traced services that the cluster runs already.
+
+    Raises:
+        BadDrill: with the step and the reason.
+    """
+    if config.engine != "etcd":
+        return
+    certificates = config.tls.client_cert_auth or bool(config.tls.trusted_ca_file)
+    selectors = service_selectors(
+        {
+            name: plan
+            for name, plan in drill.services.items()
+            if name in traced
+            or plan.group
+            or (plan.added and is_traced(plan, client_certificates=certificates))
+        }
+    )
+    for path, steps in (("steps", drill.steps), ("always", drill.always)):
+        refuse_unsupported(steps, path, client_links=config.relays_clients, traced=selectors)
 
 
 def _kube_names(drill: Drill) -> frozenset[str]:

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from conclave.cluster.host.places import runtime_root
 from conclave.cluster.host.reports import DRILLS
-from conclave.tools.cli.drill_run import check_passed
+from conclave.tools.cli.drill_result import check_passed
 from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.drill.library import NAMES
 from conclave.tools.drill.plan.chaos import KINDS
@@ -295,7 +295,7 @@ def test_drill_on_kubernetes_names_the_missing_program_at_once(
 
     refused = run("drill", "run", "--own", "kube-leader-kill")
 
-    assert refused.exit_code == Exit.NOT_FOUND
+    assert refused.exit_code == Exit.ABORTED
     assert "kube-apiserver not found" in refused.stderr
 
 

@@ -31,7 +31,7 @@ TRAP = "trap 'etcdctl put k heard >&2; exit 7' {}; echo hearing; while :; do sle
 SHORT_DRILL = """
 workload: {rate: 50/s, linearizable: 20/s, serializable: 10/s, timeout: 5s}
 steady: {for: 0s, operations_min: 1/s, patience: 1m}
-steps: [exec: "true"]
+steps: [{pause: n1}, {sleep: 100ms}, {resume: n1}, {exec: touch resumed}]
 """
 
 
@@ -168,13 +168,35 @@ def test_command_that_exits_before_the_first_fault_is_not_tested(home: ConclaveH
     assert NOTHING_TESTED in load_report(Path(printed["folder"])).reasons
 
 
+@pytest.mark.parametrize(
+    ("work", "code"),
+    [("", Exit.VOID), pytest.param("etcdctl watch k &", Exit.DONE, marks=pytest.mark.long)],
+)
+def test_drill_passes_only_if_the_command_uses_the_cluster(
+    home: ConclaveHome, work: str, code: Exit
+) -> None:
+    (home.directory / "short.yaml").write_text(SHORT_DRILL)
+    wait = "until test -e data/conclave/drills/*/report.json; do sleep 0.2; done"
+    options = "-n", "1", "--drill", "short.yaml", "--junit", "result.xml"
+
+    process = home.start("run", *options, "--", "sh", "-c", f"{work} {wait}; kill $! || true")
+    _, err = process.communicate(timeout=5 * DEADLINE_S)
+
+    junit = (home.directory / "result.xml").read_text()
+    assert process.returncode == code, err
+    assert ("$ETCDCTL_ENDPOINTS" in junit, "<error" in junit) == (bool(code),) * 2
+    assert "is not known" not in err
+
+
 @pytest.mark.first_in_ci
 @pytest.mark.parametrize("service", [False, True])
 def test_trace_beside_a_drill_has_only_the_command(home: ConclaveHome, service: bool) -> None:
     drill = home.directory / "short.yaml"
-    drill.write_text(SHORT_DRILL)
-    put = "etcdctl --command-timeout=60s put mine 1 && touch done"
-    options = ("--probe", "test -e done") if service else ()
+    wait = "{expect: {command: test -e done, timeout: 1m}}"
+    drill.write_text(SHORT_DRILL.replace("resumed}", f"resumed}}, {wait}"))
+    put = "until test -e resumed; do sleep 0.1; done"
+    put += "; etcdctl --command-timeout=60s put mine 1 && touch done"
+    options = ("--service",) if service else ()
     command = f"{put} && sleep 600" if service else put
 
     result = home(
@@ -191,10 +213,9 @@ def test_trace_beside_a_drill_has_only_the_command(home: ConclaveHome, service: 
 def test_run_ends_a_service_after_its_drill(home: ConclaveHome) -> None:
     drill = home.directory / "short.yaml"
     drill.write_text(SHORT_DRILL)
+    command = "sh", "-c", 'etcdctl watch k & exec "$@"', "sh", sys.executable, str(ECHO), "{port}"
 
-    process = home.start(
-        "run", "-n", "1", "--drill", str(drill), "--", sys.executable, str(ECHO), "{port}"
-    )
+    process = home.start("run", "-n", "1", "--drill", str(drill), "--", *command)
     _, err = process.communicate(timeout=5 * DEADLINE_S)
     (path,) = home.directory.glob("data/conclave/drills/*-short")
 

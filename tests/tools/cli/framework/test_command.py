@@ -71,7 +71,7 @@ def sections_of(text: str) -> dict[str, list[str]]:
                 "Options": "nodes data ephemeral timeout ports from-snapshot at rev history"
                 " identity keep-revisions skip-hash-check trace show-values kube install deployment"
                 " file unmounted image",
-                "Drill": "drill service probe budget allow-compaction",
+                "Drill": "drill service probe budget allow-compaction junit",
             },
         ),
     ],

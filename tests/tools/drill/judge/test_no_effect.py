@@ -197,13 +197,13 @@ def test_slow_node_that_starts_during_its_fault_is_affected() -> None:
 
 
 @pytest.mark.parametrize(
-    ("verb", "outcome"), [("start", Outcome.VOID), ("exec", 0), ("compact", 0)]
+    ("verb", "outcome"), [("start", Outcome.VOID), ("exec", Outcome.VOID), ("compact", 0)]
 )
 def test_drill_without_a_fault_passes_only_if_it_has_tested_something_else(
     verb: str, outcome: int
 ) -> None:
     step = replace(fault(100, 150), verb=verb, harmful=False)
-    run, stage = play(injections=(step,), without_fault=NO_FAULT)
+    run, stage = play(injections=(step,), events=(), without_fault=NO_FAULT)
 
     report = judge_run(run, stage.history())
 

@@ -1,6 +1,6 @@
 """A drill with a Kubernetes control plane: its order, and what its commands reach."""
 
-from conclave.tools.drill.run.requirements import in_order
+from conclave.tools.drill.run.services import in_order
 from conclave.tools.scenario.plan.service import ServicePlan
 from conclave.tools.scenario.run.environment import exec_variables
 

@@ -249,17 +249,15 @@ def test_check_names_the_own_cluster(cluster: LiveCluster) -> None:
     assert "--election-timeout" in report["environment"]
 
 
-@pytest.mark.parametrize(
-    ("number", "code"), [(signal.SIGINT, Exit.INTERRUPTED), (signal.SIGTERM, Exit.TERMINATED)]
-)
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
 def test_interrupted_drill_is_undone_and_reported(
-    cluster: LiveCluster, lasting: subprocess.Popen[str], number: signal.Signals, code: Exit
+    cluster: LiveCluster, lasting: subprocess.Popen[str], number: signal.Signals
 ) -> None:
     lasting.send_signal(number)
     out, _ = lasting.communicate(timeout=DEADLINE_S)
     report = load_report(folder_of(cluster, "lasting"))
 
-    assert lasting.returncode == code
+    assert lasting.returncode == Exit.ABORTED
     assert_whole(cluster)
     assert "interrupted" in out
     assert (report.outcome, report.reasons) == ("aborted", ("interrupted",))
@@ -271,8 +269,23 @@ def test_interrupted_drill_is_one_json_document(lasting: subprocess.Popen[str]) 
     lasting.send_signal(signal.SIGINT)
     out, _ = lasting.communicate(timeout=DEADLINE_S)
 
-    assert lasting.returncode == Exit.INTERRUPTED
+    assert lasting.returncode == Exit.ABORTED
     assert json.loads(out)["outcome"] == "aborted"
+
+
+def test_drill_that_is_interrupted_again_and_again_is_undone_and_reported(
+    cluster: LiveCluster, lasting: subprocess.Popen[str]
+) -> None:
+    def has_ended() -> bool:
+        lasting.send_signal(signal.SIGTERM)
+        return lasting.poll() is not None
+
+    cluster.await_true(has_ended, "the drill has ended")
+
+    assert lasting.returncode == Exit.ABORTED
+    assert load_report(folder_of(cluster, "lasting")).reasons == ("interrupted",)
+    cluster.await_true(lambda: cluster.client.faults()["faults"] == [], "faults are gone")
+    cluster.await_true(lambda: cluster.node("n1")["state"] == "running", "n1 runs again")
 
 
 def test_killed_drill_is_undone_by_the_guardian(
@@ -338,8 +351,9 @@ def test_service_that_does_not_start_ends_the_drill_before_its_steps(cluster: Li
 
     ran = run(cluster, "unlicensed", LIGHT + text)
 
-    assert ran.returncode not in (0, None)
+    assert ran.returncode == Exit.ABORTED
     assert "no license" in ran.stderr
+    assert "no license" in load_report(folder_of(cluster, "unlicensed")).reasons[1]
     assert "conclave logs" not in ran.stderr  # a cluster of the drill's own is deleted by now
     assert cluster.status()["services"] == []
     assert_whole(cluster)
@@ -439,6 +453,7 @@ def test_failed_setup_aborts_the_drill_with_its_output(cluster: LiveCluster) -> 
 
     assert ran.returncode == Exit.ABORTED
     assert "unprepared.yaml:1: setup: echo no table >&2; false: exit code 1: no table" in ran.stderr
+    assert "no table" in load_report(folder_of(cluster, "unprepared")).reasons[0]
     assert_whole(cluster)
 
 
@@ -456,6 +471,17 @@ steps:
     ]
     assert pause.ended_ms is not None, ran.stdout
     assert pause.ended_ms - pause.at_ms >= 990
+
+
+def test_fault_of_a_command_counts_but_does_not_test_an_idle_service(cluster: LiveCluster) -> None:
+    pause = f"{sys.executable} -m conclave.tools.cli pause any-follower --for 200ms"
+    idle = "services: {idle: {run: sleep 600}}\n"
+
+    ran = run(cluster, "paused", f"{LIGHT}{idle}steps: [{{exec: {pause}}}]")
+
+    (reason,) = load_report(folder_of(cluster, "paused")).reasons
+    assert ran.returncode == Exit.VOID
+    assert reason.startswith("nothing was tested: service idle did not connect to the cluster")
 
 
 def test_command_that_cannot_be_run_aborts_the_drill_with_its_line(cluster: LiveCluster) -> None:
