@@ -18,6 +18,7 @@ from typing import NamedTuple
 THROTTLE_S = 0.1
 RECEIVING = "receiving the snapshot"
 """An activity that counts bytes. Its total tells a save how much space it needs."""
+UPLOADING = "uploading the backup"
 GRPC_METADATA = b"conclave-progress"
 """With this key, a client asks for progress while a node prepares a snapshot. etcd ignores it."""
 

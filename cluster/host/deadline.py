@@ -17,7 +17,9 @@ from conclave.progress import Step, also_listening
 class Deadline:
     """One limit, which runs from its creation. Any thread may use it."""
 
-    def __init__(self, limit_ms: float, *, fixed: bool = False) -> None:
+    def __init__(self, limit_ms: float, *, fixed: bool = False, ignores: str | None = None) -> None:
+        """The reports of the activity `ignores` do not restart it."""
+        self._ignores = ignores
         self.limit_ms = limit_ms
         self.fixed = fixed
         self._began = time.monotonic()
@@ -68,6 +70,6 @@ class Deadline:
             finally:
                 timer.cancel()
 
-    def _renew(self, _: Step) -> None:
-        if not self.fixed:
+    def _renew(self, step: Step) -> None:
+        if not self.fixed and step.activity != self._ignores:
             self._began = time.monotonic()

@@ -22,7 +22,7 @@ from conclave.cluster.repair.plan.choice import Step
 from conclave.cluster.repair.plan.hints import Hints
 from conclave.cluster.repair.plan.situation import Situation
 from conclave.cluster.repair.stops import Stops
-from conclave.progress import report
+from conclave.progress import UPLOADING, report
 
 if TYPE_CHECKING:
     from conclave.cluster.backups.schedule.before_compaction import SavedHistory
@@ -206,8 +206,8 @@ async def _save_history(backups: BackupSchedule) -> SavedHistory:
     schedule = backups.document()
     # The destination of the backups is the place that the user has chosen.
     if schedule and not schedule["error"]:
-        with suppress(ClusterError):
-            return await backups.take_now(Deadline(IDLE_MS))
+        with suppress(ClusterError):  # the cluster's writes must not wait for a slow uplink
+            return await backups.take_now(Deadline(IDLE_MS, ignores=UPLOADING))
     # etcd does not need that place to accept writes again, so this machine is the next choice.
     try:
         return await backups.take_locally()

@@ -22,7 +22,6 @@ from obstore.store import AzureStore
 from conclave import progress
 from conclave.cluster.backups.destination import bucket
 from conclave.cluster.backups.destination.bucket import (
-    UPLOADING,
     Bucket,
     check_endpoint,
     exporting,
@@ -94,12 +93,13 @@ class AzureContainer(Bucket):
         if (account := account_of_environment()) != self._account:
             self._account, self._stores = account, {}
         if limit_s not in self._stores:
+            key: Any = {"access_key": account.key, "expires_at": None}  # excludes other sources
             stall = timedelta(seconds=bucket.STALL_S)
             self._stores[limit_s] = AzureStore(
                 self._bucket,
                 account_name=account.name,
                 endpoint=account.endpoint,
-                credential_provider=lambda: {"access_key": account.key, "expires_at": None},
+                credential_provider=lambda: key,
                 client_options={
                     "allow_http": True,
                     "connect_timeout": stall,
@@ -188,7 +188,7 @@ class AzureContainer(Bucket):
         def blocks() -> Iterator[bytes]:
             while block := content.read(BLOCK_BYTES):
                 yield block
-                report(progress.Step(UPLOADING, content.tell(), size))
+                report(progress.Step(progress.UPLOADING, content.tell(), size))
 
         with self._requesting(is_large=size > SMALL_BYTES) as store:
             if size <= BLOCK_BYTES:

@@ -26,7 +26,6 @@ STALL_S = 10.0
 BUFFER_BYTES: Final = 16 << 20
 QUIET_S: Final = 1.0
 """A shorter download reports no progress, so that a bar goes on showing the reader's activity."""
-UPLOADING: Final = "uploading the backup"
 DOWNLOADING: Final = "downloading the backup"
 REASON_CHARS_MAX: Final = 300
 

@@ -14,6 +14,7 @@ from collections.abc import Awaitable, Callable
 from math import inf
 from typing import TYPE_CHECKING, Final
 
+from conclave import progress
 from conclave.cluster.backups import jobs
 from conclave.cluster.backups.schedule.change_recording import ChangeRecording
 from conclave.cluster.backups.schedule.verifier import BackupVerifier
@@ -143,6 +144,8 @@ class BackupSchedule:
         self._was_overdue = False
         self._due_since_s: float | None = None
         self._may_repeat = True
+        self._on_step: Callable[[progress.Step], object] | None = None
+        """Of a command that waits for the attempt."""
         self._attempt: asyncio.Task[None] | None = None
 
     def document(self) -> BackupsDocument | None:
@@ -230,6 +233,7 @@ class BackupSchedule:
         self._follow_settings()
         try:
             async with deadline.enforced():
+                self._on_step = progress.current_listener()
                 while self._attempt is not None and not self._attempt.done():
                     await asyncio.wait([self._attempt])  # it may lack the last writes
                 self._may_repeat = False
@@ -237,6 +241,8 @@ class BackupSchedule:
                 await asyncio.wait([attempt])
         except TimeoutError:
             raise WaitTimeout(f"the backup to {self._directory} has {deadline.expiry}") from None
+        finally:
+            self._on_step = None
         if attempt.cancelled() or attempt.exception() or self._error or self._newest is None:
             raise ClusterError(self._error or "the backup was interrupted", hint=self._hint)
         return {"path": self._newest["path"], "revision": self._newest["revision"]}
@@ -351,9 +357,10 @@ class BackupSchedule:
             await self._await_login("backup")
             config = self._supervisor.config
             settings = self._directory, config.backup_keep, config.backup_encrypt_to
-            outcome = await self._worker.run(
-                jobs.take_backup, *settings, before_compaction=before_compaction
-            )
+            with progress.listening(lambda step: self._on_step and self._on_step(step)):
+                outcome = await self._worker.run(
+                    jobs.take_backup, *settings, before_compaction=before_compaction
+                )
         except (ClusterError, OSError) as error:
             if may_repeat and self._processes() != processes:
                 self._may_repeat = False

@@ -21,6 +21,7 @@ from tests.support.etcd_choice import chosen_etcd
 from tests.support.home import at_home
 from tests.support.loopback_etcd import LoopbackEtcd
 from tests.support.polling import until
+from tests.support.s3_imitation import imitated_s3
 from tests.support.s3_server import BUCKET, running_s3
 
 pytestmark = pytest.mark.e2e
@@ -152,7 +153,7 @@ def test_compaction_loses_no_revision_of_a_busy_cluster(home, tmp_path, has_sche
 
 
 @LONG
-@pytest.mark.parametrize("destination", ["directory", "silent S3"])
+@pytest.mark.parametrize("destination", ["directory", "silent S3", "slow S3"])
 def test_snapshot_stays_on_this_machine_while_the_destination_is_away(home, tmp_path, destination):
     identity = pytest.importorskip("pyrage").x25519.Identity.generate()
     (key := tmp_path / "key.txt").write_text(str(identity))
@@ -164,11 +165,15 @@ def test_snapshot_stays_on_this_machine_while_the_destination_is_away(home, tmp_
             (tmp_path / "backups").rename(tmp_path / "away")
             (tmp_path / "backups").touch()
         else:
-            server = stack.enter_context(running_s3(tmp_path / "s3"))
+            is_slow = destination == "slow S3"
+            server = stack.enter_context(imitated_s3() if is_slow else running_s3(tmp_path / "s3"))
             home.environment |= server.environment
             client = up(home, "1", QUOTA, *schedule, f"--backup-to=s3://{BUCKET}/backups")
             client.wait("event backup.saved")
-            stack.enter_context(server.paused())
+            if is_slow:
+                server.bytes_per_s = 32_000
+            else:
+                stack.enter_context(server.paused())
         home.done("kv", "put", "password", "a secret value")
         fill(client, keys_count=2)
 

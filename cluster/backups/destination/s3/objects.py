@@ -15,7 +15,7 @@ from botocore.exceptions import BotoCoreError, ClientError
 from botocore.parsers import ResponseParserError
 
 from conclave import progress
-from conclave.cluster.backups.destination.bucket import UPLOADING, Bucket
+from conclave.cluster.backups.destination.bucket import Bucket
 from conclave.cluster.backups.destination.errors import (
     DestinationError,
     ObjectError,
@@ -24,6 +24,7 @@ from conclave.cluster.backups.destination.errors import (
 from conclave.cluster.backups.destination.s3 import failures, transport
 from conclave.cluster.backups.destination.s3.session import Session
 from conclave.cluster.model.hints import Hint
+from conclave.progress import UPLOADING
 
 PART_BYTES = 16 << 20
 """S3 permits 10,000 parts, so a file may have 156 GiB."""
