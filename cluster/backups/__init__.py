@@ -6,6 +6,7 @@ archive        reads the backups in one destination; `label` describes each snap
 catalogue      lists them, and names the newest in hints
 state          builds the snapshot of one moment
 lineage        tells whether a new snapshot supersedes an old one
+rights         tries those that a schedule needs in its destination
 record         what a cluster remembers about its backups
 shortfall      the writes that the backups lack; `wipe` keeps their only copy
 snapshots/     saves one snapshot file

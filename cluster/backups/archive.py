@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 from collections import deque
-from collections.abc import Collection, Iterator
+from collections.abc import Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from errno import ENOENT
@@ -27,9 +27,9 @@ from conclave.cluster.backups.changes.layout import (
     following,
 )
 from conclave.cluster.backups.destination.encryption import Identity, NoKey
-from conclave.cluster.backups.destination.errors import hint_of
+from conclave.cluster.backups.destination.errors import ObjectError, hint_of
 from conclave.cluster.backups.destination.interface import Destination, destination_at
-from conclave.cluster.backups.label import SUFFIXES, Backup, read_backup
+from conclave.cluster.backups.label import SUFFIXES, Backup, SnapshotName, read_backup
 from conclave.cluster.backups.record import damaged_paths, read_record
 from conclave.cluster.backups.snapshots.compression import sha256_of
 from conclave.cluster.directories.space import check_room, stopping_at_reserve
@@ -49,14 +49,26 @@ NAMED_HINT: Final = (
 S3_HINT: Final = "check the bucket, AWS_ENDPOINT_URL, AWS_REGION and the credentials"
 
 
-class Archive:
-    """All methods may raise `OSError`. Those that read a content also raise `ConfigError` if it is
-    damaged, and `NoKey`."""
+class Unreadable(ConfigError):
+    """One file is archived or forbidden. It is as useless as a damaged one, but may be intact."""
 
-    def __init__(self, destination: Destination, damaged: Collection[str] = ()) -> None:
-        """List the backups. `damaged` has the paths of the files that are known to be."""
+
+class Archive:
+    """All methods may raise `OSError`, which concerns the whole destination. Those that read a
+    content also raise `ConfigError` if it is damaged or `Unreadable`, and `NoKey`."""
+
+    def __init__(
+        self, destination: Destination, data: Path | None = None, *, rechecks: bool = False
+    ) -> None:
+        """List the backups. The records in a cluster's data directory add the label of its newest
+        snapshot and, unless it `rechecks` them, the files that are known to be damaged."""
         self.destination = destination
-        self._damaged = damaged
+        self._damaged = (
+            damaged_paths(data, destination.location) if data and not rechecks else set()
+        )
+        self._newest = read_record(data).about(destination.location).label if data else None
+        self.unreadable: dict[str, ObjectError] = {}
+        """By their names: all such snapshots, and the changes that were tried."""
         self._changes: dict[str, list[ChangeFile]] = {}
         self._renamed: dict[str, dict[str, int]] = {}
         try:
@@ -69,13 +81,71 @@ class Archive:
         """Of all clusters, the newest last."""
 
     def _backup(self, name: str) -> Backup | None:
+        found: Backup | None = None
         try:
-            found = read_backup(self.destination, name, self.sizes[name])
-        except OSError:
+            found = read_backup(self.destination, name, self.sizes)
+            if found and found.file_sha256 and found.file_bytes:
+                self.destination.read(name, 0, 1)  # a lifecycle rule may spare the small envelope
+        except FileNotFoundError:
+            return None
+        except ObjectError as error:
+            if SnapshotName.of(name):
+                self.unreadable[name] = error
+            if not found and self._newest and self._newest.name == name:
+                found = Backup(self.path_of(name), self._newest, self.sizes[name])
+            found = found._replace(is_readable=False) if found else None
+        return found._replace(is_damaged=True) if found and found.path in self._damaged else found
+
+    def unread(self, cluster: str | None = None) -> list[SnapshotName]:
+        """The snapshots that cannot be read, of one cluster or of all. The newest is last."""
+        names = filter(None, map(SnapshotName.of, self.unreadable.keys() & self.sizes.keys()))
+        return sorted(each for each in names if cluster in (None, each.cluster))
+
+    def clusters(self) -> list[str]:
+        """The names of those with a snapshot, readable or not."""
+        labelled = (each.label.cluster for each in self.backups)
+        return sorted({*labelled, *(each.cluster for each in self.unread())})
+
+    def why_unreadable(self, name: str) -> str:
+        """The text about a file in `unreadable`, with the next step."""
+        error = self.unreadable[name]
+        return f"cannot read {error.url}: {error.strerror}; {error.hint}"
+
+    def try_reading(self, files: Iterable[ChangeFile]) -> None:
+        """Add those to `unreadable` whose first byte cannot be read."""
+
+        def read(file: ChangeFile) -> None:
+            with suppress(Unreadable, FileNotFoundError), self._reading(file.name):
+                self.destination.read(file.name, 0, 1)
+
+        with ThreadPoolExecutor(READERS) as threads:
+            deque(threads.map(read, {each for each in files if each.size_bytes}), 0)
+
+    @contextmanager
+    def _reading(self, name: str) -> Iterator[None]:
+        try:
+            yield
+        except ObjectError as error:
+            self.unreadable[name] = error
+            raise Unreadable(self.why_unreadable(name)) from error
+
+    @contextmanager
+    def _opened(self, name: str) -> Iterator[IO[bytes]]:
+        with self._reading(name), self.destination.opened(name) as file:
+            yield file
+
+    @contextmanager
+    def _listing(self, folder: str) -> Iterator[None]:
+        """A folder that is missing or closed has no files."""
+        try:
+            yield
+        except (FileNotFoundError, NotADirectoryError):
+            pass
+        except PermissionError as error:
             if self.destination.path is None:
                 raise
-            return None  # such as the file of another user
-        return found._replace(is_damaged=True) if found and found.path in self._damaged else found
+            hint, path = Hint("check its owner and its permissions"), self.path_of(folder)
+            self.unreadable[folder] = ObjectError(error.errno, str(error.strerror), hint, path)
 
     def path_of(self, name: str) -> str:
         """The path or the URL of a file."""
@@ -83,15 +153,16 @@ class Archive:
 
     def recordings(self) -> list[str]:
         """The folders with changes."""
-        with suppress(FileNotFoundError):
-            return self.destination.folders(FOLDER)
-        return []
+        found = list[str]()
+        with self._listing(FOLDER):
+            found += self.destination.folders(FOLDER)
+        return found
 
     def changes(self, recording: str, *, again: bool = False) -> list[ChangeFile]:
         """All files of a recording, in order. They are listed once, unless `again`."""
         if recording and (again or recording not in self._changes):
             self._changes[recording], self._renamed[recording] = [], {}
-            with suppress(FileNotFoundError):
+            with self._listing(f"{FOLDER}/{recording}"):
                 sizes = self.destination.sizes(f"{FOLDER}/{recording}")
                 self._changes[recording] = files_named(recording, sizes)
                 stems = (STEM.search(name) for name in sorted(sizes) if not NAME.fullmatch(name))
@@ -105,10 +176,12 @@ class Archive:
         return self._renamed[recording]
 
     def after(self, backup: Backup, *, intact: bool = False) -> list[ChangeFile]:
-        """The files that continue a snapshot. With `intact`, they end before a damaged one."""
+        """The files that continue a snapshot. With `intact`, they end before one that is known
+        to be damaged or unreadable."""
         files = current(self.changes(backup.label.recording))
         if intact:
             files = [each for each in files if self.path_of(each.name) not in self._damaged]
+            files = [each for each in files if each.name not in self.unreadable]
         return following(files, backup.label.revision)
 
     def reach(self, backup: Backup, *, intact: bool = False) -> int:
@@ -120,7 +193,7 @@ class Archive:
         """The checked content of a backup, in a file without a name in a directory."""
         key = identity if backup.file_sha256 else None
         try:
-            with self.destination.opened(backup.label.name) as file:
+            with self._opened(backup.label.name) as file:
                 snapshot = unpacked(file, backup.path, key, directory)
         except NoKey:
             if identity.path:  # a damaged header looks like that of another key
@@ -132,7 +205,7 @@ class Archive:
 
     def check_encrypted(self, backup: Backup) -> None:
         """Check an encrypted backup without its key."""
-        with self.destination.opened(backup.label.name) as file:
+        with self._opened(backup.label.name) as file:
             if sha256_of(file) != backup.file_sha256:
                 raise ConfigError(f"{backup.path} is corrupt: SHA-256 checksum mismatch")
 
@@ -140,7 +213,7 @@ class Archive:
         """A file of changes, or the longer one that has replaced it, with its checked bytes."""
         for _ in range(REPLACEMENTS_MAX):
             try:
-                with self.destination.opened(file.name) as stream:
+                with self._opened(file.name) as stream:
                     content = stream.read()
                 break
             except FileNotFoundError:
@@ -183,7 +256,7 @@ def archive_at(location: str, data: Path, *, is_named: bool) -> Archive:
     """
     destination = destination_at(location)
     with reading_backups(location):
-        archive = Archive(destination, damaged_paths(data, destination.location))
+        archive = Archive(destination, data)
         # The first backup creates the directory.
         if not archive.exists and (is_named or read_record(data).about(location).newest):
             raise OSError(ENOENT, os.strerror(ENOENT))
@@ -208,11 +281,19 @@ def of_one_cluster(archive: Archive, cluster: str, *, is_named: bool) -> list[Ba
     the only cluster may have another name.
 
     Raises:
-        BadRequest: there are none, or they are of several other clusters.
+        BadRequest: there are none with a label, or they are of several other clusters.
     """
-    location, names = archive.destination.location, {each.label.cluster for each in archive.backups}
-    if cluster in names:
-        return [each for each in archive.backups if each.label.cluster == cluster]
+    location, names = archive.destination.location, archive.clusters()
+    if cluster in names or (is_named and len(names) == 1):
+        cluster = cluster if cluster in names else names[0]
+        if found := [each for each in archive.backups if each.label.cluster == cluster]:
+            return found
+        cause = archive.why_unreadable(archive.unread(cluster)[-1].name)
+        raise NotExact(
+            f"no snapshot of cluster {cluster!r} in {location} can be read",
+            hint=command("snapshot.ls", location),
+            data={"cause": cause, "candidates": []},
+        )
     if not is_named:
         raise NotExact(
             f"cluster {cluster!r} has no intact backup in {location}",
@@ -228,15 +309,13 @@ def of_one_cluster(archive: Archive, cluster: str, *, is_named: bool) -> list[Ba
         raise NotExact(f"there is no snapshot in {location}", hint=hint, data=data)
     if not names:
         raise BadRequest(f"there are no scheduled backups in {location}", hint=NAMED_HINT)
-    if len(names) > 1:
-        raise BadRequest(
-            f"{location} has the backups of several clusters: {', '.join(sorted(names))}",
-            hint=Hint(
-                "give the cluster one of these names with -c, or export the state of one: ",
-                command("snapshot.save", "FILE", from_=location).on("NAME"),
-            ),
-        )
-    return archive.backups
+    raise BadRequest(
+        f"{location} has the backups of several clusters: {', '.join(names)}",
+        hint=Hint(
+            "give the cluster one of these names with -c, or export the state of one: ",
+            command("snapshot.save", "FILE", from_=location).on("NAME"),
+        ),
+    )
 
 
 def unpacked(

@@ -7,7 +7,7 @@ Their `data` is the cluster's data directory, by default the one that its name l
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime
 from operator import itemgetter
@@ -16,9 +16,12 @@ from threading import Thread
 from typing import Final, NamedTuple
 
 from conclave.cluster.backups.archive import Archive, archive_at, of_one_cluster, reading_backups
+from conclave.cluster.backups.changes.layout import ChangeFile, following
 from conclave.cluster.backups.histories.choice import Asked, Holdings, Plan, choose
+from conclave.cluster.backups.histories.history import History
 from conclave.cluster.backups.histories.periods import periods_of
 from conclave.cluster.backups.histories.survey import histories_in
+from conclave.cluster.backups.histories.unread import unread_in, unreadable_files
 from conclave.cluster.backups.label import Backup
 from conclave.cluster.backups.record import (
     damaged_paths,
@@ -36,6 +39,8 @@ from conclave.cluster.model.backup import (
     ListedSnapshot,
     SnapshotList,
     SnapshotRow,
+    UnreadableFile,
+    Verification,
 )
 from conclave.cluster.model.errors import BadRequest, ClusterError, NotExact
 from conclave.cluster.model.hints import Command, Hint, command, either
@@ -45,6 +50,7 @@ from conclave.cluster.times.lookup import time_text
 from conclave.wording import counted
 
 DAMAGED: Final = "damaged or changed"
+UNREADABLE: Final = "cannot be read"
 EARLIER_HISTORY: Final = "from before a restore or a recovery"
 EARLIER_CLUSTER: Final = "from before a wipe, or of another data directory"
 OTHER_HOME: Final = "of another machine or user"
@@ -52,6 +58,8 @@ ADD_SCHEDULE: Final = "add --backup-every 1h --backup-to DIR to up or connect"
 WITHOUT_DIRECTORY: Final = either(command("snapshot.ls", "DIR"), ADD_SCHEDULE)
 PLACEHOLDER: Final = "FILE"
 HINT_S: Final = 2.0
+TRIED_MAX: Final = 128
+"""A list tries to read so many of the newest files of changes. Each takes a request."""
 UNITS: Final = (("day", 86_400), ("hour", 3_600), ("minute", 60))
 
 
@@ -63,7 +71,7 @@ def listing(cluster: str, directory: str | None = None, data: Path | None = None
     """
     data = data or describe(cluster).directory
     if not (place := directory or directory_of(cluster, data)):
-        return {"snapshots": [], "periods": [], "directory": "", "verified": None}
+        return {"snapshots": [], "periods": [], "unreadable": [], "directory": "", "verified": None}
     return listed_on(
         archive_at(place, data, is_named=bool(directory)), cluster, data, is_named=bool(directory)
     )
@@ -76,20 +84,22 @@ def listed_on(archive: Archive, cluster: str, data: Path, *, is_named: bool) -> 
     names = {each.label.cluster for each in found if each.label.home == home}
     places = {name: data if name == cluster else describe(name).directory for name in names}
     writers = {writer_id(each, read_record(each)) for each in (data, *places.values())}
-    return _document(archive, found, data, writers, home)
+    clusters = archive.clusters() if is_named else [cluster]
+    return _document(archive, clusters, data, writers, home)
 
 
 def _document(
-    archive: Archive, found: list[Backup], data: Path, writers: Collection[str], home: str
+    archive: Archive, clusters: list[str], data: Path, writers: Collection[str], home: str
 ) -> SnapshotList:
     """`writers` and `home` are those whose backups count as the user's present ones."""
+    found = [each for each in archive.backups if each.label.cluster in clusters]
     histories = {each.label.writer: each.label.history for each in found}
     location = archive.destination.location
 
     def kept(backup: Backup) -> str:
         label = backup.label
-        if backup.is_damaged:
-            return DAMAGED
+        if not backup.is_usable:
+            return DAMAGED if backup.is_damaged else UNREADABLE
         if label.writer not in writers:
             return EARLIER_CLUSTER if label.home == home else OTHER_HOME
         return "" if label.history == histories[label.writer] else EARLIER_HISTORY
@@ -98,15 +108,49 @@ def _document(
         label = backup.label
         return {**listed(backup, kept(backup)), "history": label.history_id, "parent": label.parent}
 
+    verified = read_verification(data, location)
     with reading_backups(location):
+        recorded = histories_in(archive, found)
+        archive.try_reading(_sample(archive, recorded, verified))
         damaged = {path.removeprefix(f"{location}/") for path in damaged_paths(data, location)}
-        periods = [e for each in histories_in(archive, found) for e in periods_of(each, damaged)]
+        periods = [
+            e for each in recorded for e in periods_of(each, {*damaged, *archive.unreadable})
+        ]
+        unreadable = unreadable_in(archive, clusters, recorded)
     return {
         "snapshots": [*map(row, found)],
         "periods": periods,
+        "unreadable": unreadable,
         "directory": location,
-        "verified": read_verification(data, location),
+        "verified": verified,
     }
+
+
+def _sample(
+    archive: Archive, histories: Sequence[History], verified: Verification | None
+) -> Iterator[ChangeFile]:
+    """The changes that a list tries to read. A rule that goes by age begins with the first file
+    after a snapshot."""
+    files = [file for each in histories for files in each.recordings.values() for file in files]
+    yield from files[-TRIED_MAX:]
+    for history in histories:
+        for label in (each.label for each in history.snapshots):
+            yield from following(history.recordings.get(label.recording, []), label.revision)[:1]
+    if verified and (known := {each["path"] for each in verified["unreadable"]}):
+        yield from (each for each in files if archive.path_of(each.name) in known)
+
+
+def unreadable_in(
+    archive: Archive, clusters: Iterable[str], histories: Sequence[History]
+) -> list[UnreadableFile]:
+    """The files of some clusters that the archive has failed to read. Raises `OSError`."""
+    return [
+        file
+        for name in clusters
+        for file in unreadable_files(
+            archive, name, [e for e in histories if e.label.cluster == name]
+        )
+    ]
 
 
 def listed(backup: Backup, kept: str = "") -> ListedSnapshot:
@@ -227,6 +271,7 @@ def _read_latest(cluster: str, data: Path) -> _Latest:
     )
     histories = histories_in(archive, of_one_cluster(archive, cluster, is_named=False))
     holdings, asked = Holdings(location, [(each,) for each in histories], known), asked_by(data)
+    holdings.unread = unread_in(archive, cluster, histories)
     try:
         return _Latest(location, choose(holdings, asked))
     except NotExact as error:

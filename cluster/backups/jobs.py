@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import os
 from collections.abc import Generator, Iterable
-from errno import EACCES, EINVAL, ENXIO
 from functools import partial
 from pathlib import Path
 from tempfile import TemporaryFile, gettempdir
@@ -32,6 +31,7 @@ if TYPE_CHECKING:
     from conclave.cluster.backups.schedule.before_compaction import SavedHistory
     from conclave.cluster.backups.schedule.scheduled import Outcome
     from conclave.cluster.backups.state import State
+    from conclave.cluster.settings.config import ClusterConfig
     from conclave.cluster.times.clock import Clock
     from conclave.node.storage.snapshot_file import SnapshotFile, Summary
 
@@ -124,17 +124,11 @@ def verify_backups(
     return verify(name, data, params.directory, params.identity, directory)
 
 
-def probe_destination(location: str) -> None:
-    """Raise `BadRequest` if an object store refuses a list. Not if it is only away."""
-    from conclave.cluster.backups.archive import reading_backups
-    from conclave.cluster.backups.destination.interface import destination_at
+def try_rights(_: Access, wanted: ClusterConfig, running: ClusterConfig) -> list[str]:
+    """As `check_rights`, with the supervisor's credentials."""
+    from conclave.cluster.backups.rights import check_rights
 
-    with reading_backups(location):
-        try:
-            destination_at(location).folders("changes")
-        except OSError as error:
-            if error.errno in (EACCES, EINVAL, ENXIO):
-                raise
+    return check_rights(wanted, running)
 
 
 def try_variables(_: Access, location: str, variables: dict[str, str]) -> None:

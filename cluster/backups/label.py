@@ -11,18 +11,25 @@ from __future__ import annotations
 
 import re
 import struct
+from collections.abc import Mapping
 from typing import Final, NamedTuple
 
 import msgspec
 
-from conclave.cluster.backups.changes.layout import RECORDING
+from conclave.cluster.backups.changes.layout import (
+    RECORDING,
+    ChangeFile,
+    began_ms_of,
+    ms_of,
+    recording_prefix,
+)
 from conclave.cluster.backups.destination import encryption
 from conclave.cluster.backups.destination.interface import Destination
 from conclave.cluster.model.names import NAME
 
 SUFFIX: Final = ".db.gz"
 SUFFIXES: Final = (SUFFIX, SUFFIX + encryption.SUFFIX)
-BACKUP_NAME: Final = re.compile(r"(.+)-\d{6,}-\d{8}T\d{6}Z-[0-9a-f]{6}\.db\.gz(\.age)?")
+BACKUP_NAME: Final = re.compile(r"(.+)-(\d{6,18})-(\d{8}T\d{6}Z)-([0-9a-f]{6})\.db\.gz(\.age)?")
 """The cluster, the sequence number, the time and the writer."""
 ENVELOPE_SUFFIX: Final = ".json"
 PLAIN_HEADER: Final = b"\x1f\x8b\x08\x00\x00\x00\x00\x00\x00\x03"
@@ -32,6 +39,35 @@ FIELD: Final = struct.Struct("<H2sH")
 """The size of all extra fields, and the ID and the size of the only one."""
 FIELD_ID: Final = b"Cv"
 HEADER_BYTES_MAX: Final = 4096
+
+
+class SnapshotName(NamedTuple):
+    """The facts in the name of a snapshot, for when its label cannot be read."""
+
+    sequence: int
+    name: str
+    cluster: str
+    time_ms: int
+    """Rounded down to a second."""
+    writer: str
+    """The first digits of `Label.writer`."""
+
+    @classmethod
+    def of(cls, name: str) -> SnapshotName | None:
+        """None = no schedule gives such a name."""
+        if parts := BACKUP_NAME.fullmatch(name):
+            return cls(int(parts[2]), name, parts[1], ms_of(parts[3]), parts[4])
+        return None
+
+    @property
+    def latest_ms(self) -> int:
+        """The snapshot was taken by this time."""
+        return self.time_ms + 1000
+
+    def may_be_in(self, recording: str) -> bool:
+        """Whether that may be its `Label.recording`."""
+        is_own = recording.startswith(recording_prefix(self.cluster, self.writer))
+        return is_own and began_ms_of(recording) <= self.time_ms
 
 
 class Label(msgspec.Struct, frozen=True, kw_only=True):
@@ -59,6 +95,8 @@ class Label(msgspec.Struct, frozen=True, kw_only=True):
     quorum: bool
     recording: str = ""
     """The one that was running when the snapshot was taken; "" = none."""
+    batches: int = 0
+    """The number of that recording's batches which were saved before the snapshot began."""
     before_compaction: bool = False
     """A repair has taken it. It may be the only copy of the history that was then compacted."""
 
@@ -74,6 +112,10 @@ class Label(msgspec.Struct, frozen=True, kw_only=True):
     def history_id(self) -> str:
         """The name of its history for users."""
         return f"{self.writer[:6]}-{self.history}"
+
+    def has(self, file: ChangeFile) -> bool:
+        """Whether a file of its recording adds nothing to the snapshot."""
+        return self.quorum and file.number <= self.batches and file.last <= self.revision
 
     def header(self) -> bytes:
         """The beginning of the gzip file."""
@@ -100,6 +142,13 @@ class Backup(NamedTuple):
     """As far as is known without reading all of it."""
     file_sha256: str = ""
     """Empty unless it is encrypted."""
+    is_readable: bool = True
+    """False = the label is from its envelope, or from the cluster's record."""
+
+    @property
+    def is_usable(self) -> bool:
+        """Whether it counts as a backup."""
+        return self.is_readable and not self.is_damaged
 
     @property
     def names(self) -> list[str]:
@@ -108,17 +157,21 @@ class Backup(NamedTuple):
         return [name, name + ENVELOPE_SUFFIX] if self.file_sha256 else [name]
 
 
-def read_backup(destination: Destination, name: str, size: int) -> Backup | None:
-    """None = the file is not a scheduled backup. Raises `OSError`."""
-    path = f"{destination.location}/{name}"
+def read_backup(destination: Destination, name: str, sizes: Mapping[str, int]) -> Backup | None:
+    """None = the file is not a scheduled backup. `sizes` are of all files. Raises `OSError`."""
+    path, size = f"{destination.location}/{name}", sizes[name]
+
+    def start_of(name: str) -> bytes:
+        """An object store refuses any range of an empty object."""
+        return b"" if sizes.get(name) == 0 else destination.read(name, 0, HEADER_BYTES_MAX)
+
     try:
         if name.endswith(encryption.SUFFIX):
-            content = destination.read(name + ENVELOPE_SUFFIX, 0, HEADER_BYTES_MAX)
-            envelope = msgspec.json.decode(content, type=Envelope)
+            envelope = msgspec.json.decode(start_of(name + ENVELOPE_SUFFIX), type=Envelope)
             is_damaged = envelope.file_bytes != size
             backup = Backup(path, envelope.label, size, is_damaged, envelope.file_sha256)
         else:
-            label = _label_in(destination.read(name, 0, HEADER_BYTES_MAX) if size else b"")
+            label = _label_in(start_of(name))
             plain_size = int.from_bytes(destination.read(name, size - 4, 4), "little")
             backup = Backup(path, label, size, plain_size != label.size_bytes % (1 << 32))
     except (FileNotFoundError, ValueError, struct.error, msgspec.DecodeError, RecursionError):

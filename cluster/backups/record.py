@@ -16,6 +16,7 @@ from typing import Any, Final
 
 import msgspec
 
+from conclave.cluster.backups.label import Label
 from conclave.cluster.host.ownership import make_folder, read_own
 from conclave.cluster.host.places import (
     backups_location_file,
@@ -24,7 +25,7 @@ from conclave.cluster.host.places import (
     parse_json,
     write_json,
 )
-from conclave.cluster.model.backup import ListedSnapshot, Verification
+from conclave.cluster.model.backup import ListedSnapshot, Undeleted, Verification
 from conclave.cluster.model.errors import ClusterError
 
 VERIFIED: Final = "verified.json"
@@ -74,11 +75,16 @@ class Record(msgspec.Struct, frozen=True, kw_only=True):
     """The mount point of its file system."""
     newest: ListedSnapshot | None = None
     outline: Outline | None = None
+    label: Label | None = None
     recording: str = ""
-    """Both are of `newest`."""
+    """These three are of `newest`. They continue its history once the file cannot be read."""
     confirmed: str | None = None
     damaged: list[str] = []
     """The names of the files that have changed since they were written."""
+    undeleted: Undeleted | None = None
+    expired: dict[str, int] = {}
+    """With `undeleted`: the number of the last file that retention has given up, by recording. Any
+    of the files up to it may be left."""
 
     def about(self, directory: str) -> Record:
         """The record for a directory, which is empty unless the last backup went there."""
@@ -107,8 +113,9 @@ def record_with_token(data: Path) -> Record:
 
 def read_verification(data: Path, directory: str) -> Verification | None:
     """The last verification of a directory."""
-    with suppress(OSError, ValueError):
-        found = msgspec.convert(parse_json(read_own(data / VERIFIED)), Verification)
+    with suppress(OSError, ValueError, TypeError):
+        stored = parse_json(read_own(data / VERIFIED))
+        found = msgspec.convert({"unreadable": [], **stored}, Verification)  # a newer field
         return found if found["directory"] == directory else None
     return None
 

@@ -19,12 +19,12 @@ from typing import Final, NamedTuple
 
 from conclave.cluster.backups import catalogue, lineage
 from conclave.cluster.backups.archive import archive_at, of_one_cluster, reading_backups, unpacked
-from conclave.cluster.backups.changes.layout import FOLDER
+from conclave.cluster.backups.changes.layout import FOLDER, ms_of
 from conclave.cluster.backups.changes.replay import REPLAYING, Doubt, Replay, Until
 from conclave.cluster.backups.destination.encryption import Identity
 from conclave.cluster.backups.destination.interface import destination_at
 from conclave.cluster.backups.histories.choice import Asked, Holdings, Plan
-from conclave.cluster.backups.histories.history import has_outlasted, ms_of
+from conclave.cluster.backups.histories.history import has_outlasted
 from conclave.cluster.backups.histories.reader import NEAREST_WHOLE, Reader, facts_of
 from conclave.cluster.backups.label import SUFFIXES
 from conclave.cluster.backups.shortfall import known_shortfall

@@ -8,7 +8,6 @@ from pathlib import Path
 
 from conclave.cluster.backups.archive import Archive
 from conclave.cluster.backups.destination.interface import destination_at
-from conclave.cluster.backups.record import damaged_paths
 from conclave.cluster.backups.shortfall import (
     EMPTY,
     Shortfall,
@@ -37,7 +36,8 @@ def check_stopped(cluster: str, data: Path, location: str, stored: int | None) -
     """`stored` is from `stored_revision`. Raises like `check_running`."""
     if stored is None or stored > EMPTY:
         known = own_shortfall(data, location, stored or last_seen(data))
-        _check(cluster, known, _revision_in(location, data, known.writer), is_running=False)
+        saved, unreadable = _revision_in(location, data, known.writer)
+        _check(cluster, known, saved, unreadable, is_running=False)
 
 
 def stored_revision(data: Path) -> int | None:
@@ -51,17 +51,29 @@ def stored_revision(data: Path) -> int | None:
     return None
 
 
-def _check(cluster: str, known: Shortfall, saved: int, *, is_running: bool) -> None:
+def _check(
+    cluster: str, known: Shortfall, saved: int, unreadable: str | None = None, *, is_running: bool
+) -> None:
     if known.revision > EMPTY and (lack := known.lack(saved)):
         cause = lack if saved or known.note else "it has no intact backup"
-        raise unsaved_refusal(cluster, cause, is_running=is_running)
+        raise unsaved_refusal(cluster, unreadable or cause, is_running=is_running)
 
 
-def _revision_in(location: str, data: Path, writer: str) -> int:
-    """The records stand for a destination that cannot be read, as without the credentials."""
+def _revision_in(location: str, data: Path, writer: str) -> tuple[int, str | None]:
+    """The last revision that can be restored, and why a later file cannot be read. The records
+    stand for a destination that cannot be read at all, as without the credentials."""
     with suppress(ClusterError, OSError):
-        archive = Archive(destination_at(location), damaged_paths(data, location))
+        archive = Archive(destination_at(location), data)
         own = [each for each in archive.backups if each.label.writer == writer]
         present = [each for each in own if each.label.history == own[-1].label.history]
-        return max((archive.reach(e, intact=True) for e in present if not e.is_damaged), default=0)
-    return saved_revision(data, location)
+        usable = [each for each in present if each.is_usable]
+        changes = archive.after(usable[-1]) if usable else []
+        archive.try_reading(changes)
+        sequence = usable[-1].label.sequence if usable else 0
+        later = (
+            e for e in archive.unread() if e.sequence > sequence and writer.startswith(e.writer)
+        )
+        names = [e.name for e in reversed([*later])] + [each.name for each in changes]
+        why = next((archive.why_unreadable(e) for e in names if e in archive.unreadable), None)
+        return max((archive.reach(each, intact=True) for each in usable), default=0), why
+    return saved_revision(data, location), None

@@ -107,7 +107,7 @@ class Handlers:
 
         # Settings, unfinished operations and repairs.
         reconfiguration = Reconfiguration(
-            commands, core.registry, paths, requests, transfers, turns
+            commands, core.registry, paths, requests, transfers, turns, backups.try_rights
         )
         self.reconciliation = Reconciliation(turns, [replacement, controller, reconfiguration])
         self.repairs = Repairs(

@@ -12,7 +12,7 @@ until that node is back: a return to the old settings would need restarts too.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from shlex import quote
 from typing import Any, Final
@@ -125,8 +125,11 @@ class Reconfiguration:
         requests: Requests,
         transfers: Transfers,
         turns: Turns,
+        try_backups: Callable[[ClusterConfig, ClusterConfig], Awaitable[list[str]]],
     ) -> None:
-        """Register the command."""
+        """Register the command. `try_backups` gets the new and the old settings. It returns the
+        warnings about the destination, or refuses it."""
+        self._try_backups = try_backups
         self._commands = commands
         self._supervisor = commands.supervisor
         self._registry = registry
@@ -179,8 +182,11 @@ class Reconfiguration:
         old, inherited = self._registry.config, self._intent.settings
         new = ClusterConfig.from_document({**old.document(), **inherited, **settings})
         changed, restarted = differences(old, new), list[str]()
+        warnings = list[str]()
         if changed:
             await self._check(old, new)
+            if new.begins_backups(old):
+                warnings = await self._try_backups(new, old)
         elif not self.unfinished():
             return {"changed": [], "restarted": [], "warnings": [], "ms": 0.0}
         with without_caller():
@@ -189,7 +195,7 @@ class Reconfiguration:
             else:  # no node reads the settings, or one already works with them
                 self._commit(new)
             await self._spread(restarted)
-        warnings = self._warnings(changed, restarted)
+        warnings += self._warnings(changed, restarted)
         return {"changed": sorted(changed), "restarted": restarted, "warnings": warnings, "ms": 0.0}
 
     # Checks.

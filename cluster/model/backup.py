@@ -149,6 +149,28 @@ class Problem(TypedDict):
     """How to repair it, unless the file only has to be put back or moved away."""
 
 
+class UnreadableFile(TypedDict):
+    """A file of the backups that is archived or forbidden. It may be intact."""
+
+    path: str
+    reason: str
+    hint: str
+    """How to make it readable."""
+    first_time: str | None
+    last_time: str | None
+    """The states between these times need it. Both are null if other files give its states."""
+
+
+class Undeleted(TypedDict):
+    """Retention has failed to delete a file that has expired. It tries again with each backup."""
+
+    path: str
+    reason: str
+    hint: str
+    files: int
+    """All expired files that are left."""
+
+
 class StartedState(BackupState):
     """A state whose keys a temporary cluster has served."""
 
@@ -163,6 +185,9 @@ class Verification(TypedDict):
     """When it began, RFC 3339 UTC."""
     problems: list[Problem]
     """At most the first 100."""
+    unreadable: list[UnreadableFile]
+    """The files that could not be checked; at most 1,000. Such a file is also a problem if the
+    newest state needs it."""
     snapshots: int
     change_files: int
     replays: int
@@ -209,6 +234,8 @@ class SnapshotList(TypedDict):
     snapshots: list[SnapshotRow]
     """The newest is last."""
     periods: list[Period]
+    unreadable: list[UnreadableFile]
+    """Of the changes, only some are tried, unless a verification has found them."""
     directory: str
     """Empty if the cluster has none."""
     verified: Verification | None

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from typing import Any, Literal, NotRequired, TypeAlias, TypedDict
 
-from conclave.cluster.model.backup import ListedSnapshot, Verification
+from conclave.cluster.model.backup import ListedSnapshot, Undeleted, Verification
 from conclave.cluster.model.diagnosis import Cause
 
 STATUS_SCHEMA = "conclave/status.v1"
@@ -69,6 +69,8 @@ WarningCode: TypeAlias = Literal[
     "mixed-versions",
     "backup-checksums-only",
     "backup-local",
+    "backup-unreadable",
+    "backup-not-deleted",
     "repair-paused",
     "repair-abandoned",
 ]
@@ -511,6 +513,8 @@ class BackupsDocument(TypedDict):
     """The last one that they have; 0 = none."""
     verified: Verification | None
     """The last verification; null = there was none."""
+    undeleted: Undeleted | None
+    """null = the last backup has deleted all files that had expired."""
     error: str
     """Why the last attempt failed, or why changes are not saved; "" = all is well."""
     hint: str

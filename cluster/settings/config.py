@@ -274,6 +274,11 @@ class ClusterConfig(ClusterLimits):
         )
         _require(self.seed_revision is None or self.seed_revision > 0, "--rev must be at least 1")
 
+    def begins_backups(self, stored: ClusterConfig | None) -> bool:
+        """Whether it has a schedule with a destination that the stored settings do not use."""
+        is_known = stored and stored.backup_every_ms and stored.backup_to == self.backup_to
+        return bool(self.backup_every_ms) and not is_known
+
     def _check_backups(self) -> None:
         require_text("--backup-to", self.backup_to)
         backups.check_schedule(self.backup_every_ms, self.backup_keep, self.backup_lag_ms)

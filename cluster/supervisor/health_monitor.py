@@ -36,8 +36,8 @@ from conclave.cluster.supervisor.health_warnings import (
     Certificate,
     Database,
     Outlook,
+    of_backups,
     of_destination,
-    of_verification,
     warnings_of,
 )
 from conclave.cluster.supervisor.heartbeats import Heartbeats, apply_limit, recent
@@ -201,8 +201,10 @@ class HealthMonitor:
         outlook = self._outlook(facts, concerns)
         facts = self._remote.complete(facts) if self._remote else facts
         health = judge(facts, self.limits)
-        backups = of_verification(facts.name, facts.backups["verified"] if facts.backups else None)
-        backups += of_destination(facts.name, facts.backups["directory"] if facts.backups else "")
+        backups = []
+        if found := facts.backups:
+            backups = [*of_backups(facts.name, found["verified"], found["undeleted"])]
+            backups += of_destination(facts.name, found["directory"])
         health["warnings"] = [*warnings_of(outlook), *backups, *concerns.warnings]
         return health, facts, outlook
 

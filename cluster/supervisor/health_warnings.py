@@ -6,6 +6,8 @@
     mixed-versions         the members run different versions of etcd
     backup-checksums-only  the last verification had no key for the encrypted backups
     backup-local           the name of the backups' directory looks like a remote place
+    backup-unreadable      the last verification could not read some files, such as archived ones
+    backup-not-deleted     retention cannot delete a file that has expired
 
 `cluster.repair` has two more, about automatic repairs.
 A fact that was not seen causes no warning. A warning changes the state only in `strictly`.
@@ -20,7 +22,7 @@ from typing import Final, NamedTuple
 
 from conclave.cluster.diagnosis.finding import percent
 from conclave.cluster.diagnosis.space import HALF_FULL, NEARLY_FULL
-from conclave.cluster.model.backup import Verification
+from conclave.cluster.model.backup import Undeleted, Verification
 from conclave.cluster.model.document import (
     HealthDocument,
     HealthReason,
@@ -110,14 +112,28 @@ def warnings_of(outlook: Outlook) -> list[HealthWarning]:
     ]
 
 
-def of_verification(cluster: str, result: Verification | None) -> list[HealthWarning]:
-    """The warning about the last verification of the scheduled backups, if there is one."""
-    if not (result and result["encrypted"]):
-        return []
-    files = counted(result["encrypted"], "encrypted file")
-    text = f"only the checksums of {files} of the backups were verified, because there was no key"
-    hint = str(command("snapshot.verify", identity="FILE").on(cluster))
-    return [_warning("backup-checksums-only", None, text, hint)]
+def of_backups(
+    cluster: str, result: Verification | None, undeleted: Undeleted | None
+) -> Iterator[HealthWarning]:
+    """The warnings about the last verification of the scheduled backups, and about retention."""
+    if result and result["encrypted"]:
+        files = counted(result["encrypted"], "encrypted file")
+        text = (
+            f"only the checksums of {files} of the backups were verified, because there was no key"
+        )
+        hint = str(command("snapshot.verify", identity="FILE").on(cluster))
+        yield _warning("backup-checksums-only", None, text, hint)
+    if result and (unreadable := result["unreadable"]):
+        files, first = counted(len(unreadable), "file"), unreadable[0]
+        text = f"{files} of the backups could not be verified, such as {first['path']}"
+        text += f": {first['reason']}"
+        yield _warning("backup-unreadable", None, text, str(command("snapshot.ls").on(cluster)))
+    if undeleted:
+        files = counted(undeleted["files"], "expired file")
+        text = f"cannot delete {files} of the backups, such as {undeleted['path']}"
+        text += f": {undeleted['reason']}"
+        hint = f"{undeleted['hint']}; the next backup tries again"
+        yield _warning("backup-not-deleted", None, text, hint)
 
 
 def of_destination(cluster: str, location: str) -> list[HealthWarning]:
@@ -133,7 +149,8 @@ def strictly(health: HealthDocument) -> HealthDocument:
     """A copy in which each warning is also a reason, and degrades a healthy cluster."""
     reasons: list[HealthReason] = []
     for each in health["warnings"]:
-        if each["code"] == "backup-checksums-only":  # the key belongs on another machine
+        # The key belongs on another machine, and old backups may be archived on purpose.
+        if each["code"] in ("backup-checksums-only", "backup-unreadable"):
             continue
         reasons.append({"member": each["member"], "code": "warning", "text": each["text"]})
         if "hint" in each:

@@ -122,6 +122,13 @@ groups:
         annotations:
           summary: The backups were never verified, or not for two days.
           next: conclave events --type backup.unverified; conclave snapshot verify
+      - alert: ConclaveBackupNotDeleted
+        expr: conclave_health_warning{code="backup-not-deleted"} == 1
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: Expired backups cannot be deleted, and pile up.
+          next: conclave health
       - alert: ConclaveSlowDisk
         expr: histogram_quantile(0.99, rate(etcd_disk_wal_fsync_duration_seconds_bucket[1m])) > 0.1
         for: 1m

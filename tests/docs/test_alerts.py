@@ -70,6 +70,10 @@ CASES: dict[str, tuple[dict[str, str], list[str]]] = {
     "failing backups": ({"conclave_backup_failing": "1x240"}, ["BackupFailing"]),
     "old backup": ({"conclave_backup_overdue": "1x240"}, ["BackupOverdue"]),
     "damaged backup": ({"conclave_backup_verification_problems": "1x240"}, ["BackupDamaged"]),
+    "locked backup": (
+        {'conclave_health_warning{code="backup-not-deleted"}': "1x240"},
+        ["BackupNotDeleted"],
+    ),
     "unverified": ({VERIFIED: "-200000x240"}, ["BackupUnverified"]),
     "never verified": ({VERIFIED: "stale"}, ["BackupUnverified"]),
     "new schedule": ({VERIFIED: "stale", "conclave_backup_overdue": "_x150 0x90"}, []),

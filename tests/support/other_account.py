@@ -5,6 +5,7 @@ import os
 import shutil
 import socket
 import subprocess
+from contextlib import contextmanager
 
 import pytest
 
@@ -23,6 +24,22 @@ def socket_of(uid, family=socket.AF_INET):
         return socket.socket(family)
     finally:
         libc.setfsuid(os.geteuid())
+
+
+@contextmanager
+def bound_by_permissions():
+    """Let the modes of files apply to this thread and its new threads, also for root."""
+    libc, version_3, overrides = ctypes.CDLL(None), 0x20080522, 0b110  # see capget(2)
+    header, sets = (ctypes.c_uint32 * 2)(version_3, 0), (ctypes.c_uint32 * 6)()
+    assert libc.capget(header, sets) == 0
+    effective = sets[0]
+    sets[0] &= ~overrides
+    assert libc.capset(header, sets) == 0
+    try:
+        yield
+    finally:
+        sets[0] = effective
+        libc.capset(header, sets)
 
 
 def run_as_other(program, *arguments):

@@ -30,6 +30,7 @@ from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.client.launch import launch
 from conclave.cluster.client.stored import usual_size
 from conclave.cluster.entry.operations import Operations, flush_changes_into
+from conclave.cluster.entry.rights import try_backups
 from conclave.cluster.host.log_file import last_lines
 from conclave.cluster.methods.data import ReadKeys, RestoreKeys, RestoreSnapshot, key_params
 from conclave.cluster.methods.method import parse_params
@@ -907,6 +908,8 @@ def _start(
         ephemeral = bool(settings.get("ephemeral"))
         nodes = usual_size(name, settings.get("directory", ""), ephemeral=ephemeral)
     config = replace(usual, nodes=nodes, **settings)
+    for text in try_backups(config):
+        warnings.warn(text, RuntimeWarning, stacklevel=3)
     if source := config.seed_path:
         flush_changes_into(_location(source), times=config.seed_at is not None)
     owner = os.getpid() if config.ephemeral else None

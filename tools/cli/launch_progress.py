@@ -15,6 +15,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, cast
 
 from conclave.cluster.client.launch import launch
+from conclave.cluster.entry.rights import try_backups
 from conclave.cluster.model.document import HealthDocument, Progress, StatusDocument
 from conclave.cluster.model.hints import Hint, command
 from conclave.cluster.settings.variables import etcdctl_variables
@@ -47,6 +48,8 @@ class Launch:
     status: StatusDocument | None = None
     ready_ms: float = 0.0
     already_up: bool = False
+    warnings: list[str] = field(default_factory=list)
+    """About the destination of its scheduled backups."""
 
     def take(self, progress: Progress, paint: Paint = PLAIN) -> str:
         """Record one report of the launcher; return the line to print, or ""."""
@@ -237,7 +240,7 @@ def launch_cluster(
         from conclave.cluster.entry.operations import flush_changes_into
 
         flush_changes_into(config.seed_path, times=config.seed_at is not None)
-    launched = Launch()
+    launched = Launch(warnings=try_backups(config))
     steps = launch(
         config, timeout_s=timeout_s, retain=retain, owner=owner, conclave=conclave_command()
     )

@@ -13,6 +13,7 @@ import gzip
 import re
 import zlib
 from collections.abc import Iterable, Iterator, Mapping
+from contextlib import suppress
 from datetime import UTC, datetime
 from hashlib import sha256
 from typing import Final, NamedTuple
@@ -161,6 +162,18 @@ class ChangeFile(NamedTuple):
 def recording_prefix(cluster: str, writer: str) -> str:
     """The beginning of the names of a writer's recordings."""
     return f"{cluster}-{writer[:6]}-"
+
+
+def began_ms_of(recording: str) -> int:
+    """The time in its name."""
+    return ms_of(recording.rsplit("-", 2)[1])
+
+
+def ms_of(time: str) -> int:
+    """The time in a label or a name; 0 = it is invalid."""
+    with suppress(ValueError):
+        return round(datetime.fromisoformat(time).timestamp() * 1e3)
+    return 0
 
 
 def checksum_of(content: bytes) -> str:

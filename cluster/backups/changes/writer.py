@@ -3,6 +3,7 @@
 Small files are merged, so that a quiet cluster has few. A directory gets a file for each write, and
 later one that replaces them all. So each byte is written at most twice. S3 charges for requests
 instead, also for those of a reader, so each write there replaces the small file before it.
+Nothing is merged while the replaced files cannot be deleted.
 """
 
 from __future__ import annotations
@@ -36,6 +37,7 @@ FILE_BYTES: Final = 8 << 20
 BACKLOG_BYTES_MAX: Final = 64 << 20
 PIECE_OVERHEAD_BYTES: Final = 512
 RETRY_S: Final = 1.0
+DELETE_AGAIN_S: Final = 60.0
 CHECK_EVERY_S: Final = 5.0
 REMOTE_CHECK_EVERY_S: Final = 60.0
 """Time between two checks that the snapshot is still there."""
@@ -88,6 +90,9 @@ class Writer:
         self._parts: list[ChangeFile] = []
         self._parts_content = b""
         """The small files that are yet to be merged, and their content before encryption."""
+        self._undeleted: list[ChangeFile] = []
+        self._delete_at_s = 0.0
+        """The replaced files that are left, and the time of the next attempt."""
         self._is_numbered = False
         self._check_every_s = CHECK_EVERY_S if destination.path else REMOTE_CHECK_EVERY_S
         self._check_at_s = 0.0
@@ -163,6 +168,10 @@ class Writer:
 
     def _write(self, pieces: list[Piece]) -> None:
         self._skip_used_numbers()
+        if self._undeleted and time.monotonic() > self._delete_at_s:
+            self._delete(self._undeleted)
+        if self._undeleted:
+            self._parts, self._parts_content = [], b""
         if self._parts and self._parts[0].skew_ms != pieces[0].skew_ms:
             if len(self._parts) > 1:
                 self._store(_merged(self._parts), self._parts_content)
@@ -215,9 +224,14 @@ class Writer:
         return file
 
     def _delete(self, replaced: list[ChangeFile]) -> None:
+        """A reader ignores those that are left. A later backup deletes them, or warns."""
         if replaced:
-            with suppress(OSError):  # a reader ignores them, and a later backup deletes them
+            try:
                 self._destination.delete([each.name for each in replaced])
+                self._undeleted = []
+            except OSError:
+                self._undeleted = replaced
+                self._delete_at_s = time.monotonic() + DELETE_AGAIN_S
 
     def _prepare(self, size_bytes: int) -> None:
         """Check that a write would be of use, and that it leaves the nodes their disk space."""

@@ -14,6 +14,9 @@ class DestinationError(OSError):
     bucket does not exist, or the credentials are rejected.
     """
 
+    right: str | None = None
+    """The name of the right that the credentials lack, such as `s3:PutObject`."""
+
     def __init__(self, number: int | None, reason: str, hint: Hint) -> None:
         super().__init__(number, reason)
         self.hint = hint
@@ -35,7 +38,7 @@ class NotDeleted(ObjectError):
         """`stayed` has the failure of each file, by its name in the destination."""
         first = next(iter(stayed.values()))
         super().__init__(first.errno, str(first.strerror), first.hint, first.url)
-        self.stayed = stayed
+        self.stayed, self.right = stayed, first.right
 
 
 def hint_of(error: BaseException | None, otherwise: Hint | str = "") -> Hint:

@@ -3,7 +3,8 @@
 The request is refused in these cases:
 
     the newest   several histories have not followed each other, the end of the history is damaged
-                 or missing, or the cluster is known to have gone further
+                 or missing, the cluster is known to have gone further, or a snapshot that cannot
+                 be read may have a later state
     a revision   no intact files lead to it, or several histories have it
     a time       no revision is exact for it, or another machine's history may have it too
 """
@@ -14,6 +15,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+from conclave.cluster.backups.changes.layout import ms_of
 from conclave.cluster.backups.histories.history import (
     History,
     Line,
@@ -21,9 +23,9 @@ from conclave.cluster.backups.histories.history import (
     ancestors_of,
     has_ended,
     is_new_after,
-    ms_of,
     was_rehearsal,
 )
+from conclave.cluster.backups.histories.unread import Unread
 from conclave.cluster.backups.shortfall import EMPTY, Shortfall
 from conclave.cluster.model.backup import Candidate
 from conclave.cluster.model.errors import BadRequest, NotExact
@@ -55,6 +57,8 @@ class Holdings:
     """Why a file cannot be used, by its name."""
     times: dict[str, Exact | Unknown] = field(default_factory=dict)
     """The moment of the request in each recording that may have it."""
+    unread: list[Unread] = field(default_factory=list)
+    """The oldest first."""
 
     def spans(self, line: Line) -> list[tuple[History, Span]]:
         return [(each, span) for each in line for span in each.spans(self.damaged)]
@@ -152,6 +156,8 @@ class _Rule:
         others = (line for line in used if line not in own and not self._has_ended(line, used))
         lost = [line for line in others if all(is_new_after(tip, line) for tip in tips)]
         if len(tips) == 1 and not lost:
+            if rival := self._unread_rival(tips[0]):
+                raise self._refusal("the newest state", rival.text, [self._furthest(tips[0])])
             return tips[0]
         why = "they have several histories, which have not simply followed each other"
         if not tips:
@@ -161,13 +167,27 @@ class _Rule:
         candidates = (self._furthest(line) for line in [*lost, *tips] or self._lines)
         raise self._refusal("the newest state", why, candidates)
 
+    def _is_written_here(self, line: Line) -> bool:
+        return any(each.label.writer == self._asked.writer for each in line)
+
     def _successors(self, line: Line, lines: list[Line]) -> list[Line]:
         """Those that may have taken its place."""
+        return [*filter(self._is_written_here, lines)] if self._is_written_here(line) else lines
 
-        def is_written_here(line: Line) -> bool:
-            return any(each.label.writer == self._asked.writer for each in line)
-
-        return [*filter(is_written_here, lines)] if is_written_here(line) else lines
+    def _unread_rival(self, line: Line) -> Unread | None:
+        """A snapshot of an unknown history, which may have taken its place, or have the data that
+        it lacks. `History.cut_off` covers the known writers."""
+        has_data = self._has_data(line)
+        if self._asked.history or (has_data and self._is_written_here(line)):
+            return None
+        known = {each.label.writer[:6] for other in self._lines for each in other}
+        sequence, ended_ms = max(e.label.sequence for e in line), max(e.ended_ms for e in line)
+        for each in reversed(self._holdings.unread):
+            has_gone_on = each.cost is not None and each.cost.last_ms > ended_ms
+            is_later = each.name.sequence > sequence or has_gone_on
+            if each.name.writer not in known and (is_later or not has_data):
+                return each
+        return None
 
     def newest(self) -> Plan:
         line = self.current()
@@ -180,7 +200,8 @@ class _Rule:
         ]
         if (why := self._unsaved(line)) is None and ends:
             return max(ends, key=lambda each: each.span.snapshot.label.sequence)
-        why = why or line[0].cut_off or self._damage(line)
+        why = "; ".join(filter(None, (why, line[0].cut_off)))
+        why = why or self._damage(line, self._last_unread(line))
         raise self._refusal("the newest state", why, [self._furthest(line)])
 
     def _unsaved(self, line: Line) -> str | None:
@@ -208,8 +229,10 @@ class _Rule:
             why = "several histories have a revision with that number"
         elif plans:
             why = "only the backups of another machine or user have it"
+        elif having:
+            why = self._damage(having[0], self._unread_with(revision))
         else:
-            why = self._damage(having[0]) if having else "no backup has it"
+            why = self._unread_with(revision) or "no backup has it"
         near = [Nearby(revision, "that revision")]
         raise self._refusal(what, why, (self.candidates(line, near) for line in having or lines))
 
@@ -249,11 +272,11 @@ class _Rule:
             if plan := self._plan(line, found.revision, recording):
                 is_timed = plan.span.snapshot.label.recording == recording
                 return plan._replace(exact=found if is_timed else found._replace(time_s=None))
-            why = self._damage(line)
+            why = self._damage(line, self._unread_at(time_ms))
         elif len(exact) + len(rivals) > 1:
             why = "several histories may have that time"
         else:
-            why = self._why_unknown(rivals[0] if rivals else None)
+            why = self._why_unknown(rivals[0] if rivals else None, time_ms)
         lines = [*exact, *rivals] if exact else self._near(time_ms, rivals)
         raise self._refusal(what, why, (self._around(line, time_ms) for line in lines))
 
@@ -292,9 +315,11 @@ class _Rule:
             return [*dict.fromkeys([*within, *rivals])]
         return [*within, *(rivals or before[-1:]), *after[:1]]
 
-    def _why_unknown(self, line: Line | None) -> str:
+    def _why_unknown(self, line: Line | None, time_ms: float) -> str:
         if not self._own:
             return "they are of another machine or user"
+        if unread := self._unread_at(time_ms):
+            return unread
         if self._holdings.damaged:
             return next(iter(self._holdings.damaged.values()))
         lookups = (found for each in self._own for _, found in self._lookups(each))
@@ -342,12 +367,30 @@ class _Rule:
             text += f" with the data of {parent}"
         return Nearby(revision, text).candidate(history.id)
 
-    def _damage(self, line: Line) -> str:
+    def _last_unread(self, line: Line) -> str | None:
+        unread = (e for e in self._holdings.unread if e.name.name == line[0].label.name)
+        return next((each.text for each in unread), None)
+
+    def _unread_with(self, revision: int) -> str | None:
+        """Why the snapshot cannot be read that leads to a revision, or that may have it."""
+        needed = [(each.text, each.cost.revisions) for each in self._holdings.unread if each.cost]
+        if texts := [text for text, revisions in needed if revision in revisions]:
+            return texts[0]
+        maybe = (text for text, revisions in needed if not revisions or revision < revisions.start)
+        return next(maybe, None)
+
+    def _unread_at(self, time_ms: float) -> str | None:
+        costs = ((each.text, each.cost) for each in self._holdings.unread if each.cost)
+        return next((text for text, e in costs if e.first_ms <= time_ms <= e.last_ms), None)
+
+    def _damage(self, line: Line, unread: str | None) -> str:
         known = (
             f"{e.path} is damaged or changed" for h in line for e in h.snapshots if e.is_damaged
         )
         missing = "the changes that lead to it were not recorded, or a file is missing"
-        return next(reversed(self._holdings.damaged.values()), None) or next(known, missing)
+        return (
+            next(reversed(self._holdings.damaged.values()), None) or unread or next(known, missing)
+        )
 
     def _refusal(self, what: str, why: str, candidates: Iterable[list[Candidate]]) -> NotExact:
         found = [each for of_line in candidates for each in of_line]

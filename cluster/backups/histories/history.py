@@ -9,12 +9,10 @@ neither a cluster that only shares the name, nor the parent of a rehearsal.
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from contextlib import suppress
 from dataclasses import dataclass, field
-from datetime import datetime
 from typing import NamedTuple
 
-from conclave.cluster.backups.changes.layout import ChangeFile, following
+from conclave.cluster.backups.changes.layout import ChangeFile, following, ms_of
 from conclave.cluster.backups.label import Backup, Label
 
 
@@ -86,24 +84,12 @@ class History:
         }
         for snapshot in self.snapshots:
             label = snapshot.label
-            if snapshot.is_damaged or label.name in damaged:
+            if not snapshot.is_usable or label.name in damaged:
                 continue
             files = self.recordings.get(label.recording, [])
             chain = following(intact.get(label.recording, []), label.revision)
-            is_ahead = not files or files[-1].last < label.revision
+            is_ahead = not files or files[-1].last < label.revision or label.has(files[-1])
             yield Span(snapshot, chain, is_ahead or chain[-1:] == files[-1:])
-
-
-def began_ms_of(recording: str) -> int:
-    """The time in its name."""
-    return ms_of(recording.rsplit("-", 2)[1])
-
-
-def ms_of(time: str) -> int:
-    """The time in a label; 0 = it is invalid."""
-    with suppress(ValueError):
-        return round(datetime.fromisoformat(time).timestamp() * 1e3)
-    return 0
 
 
 # Whether one history has taken the place of another.

@@ -10,8 +10,8 @@ from collections.abc import Collection, Iterator, Sequence
 from itertools import accumulate
 from typing import Final, NamedTuple
 
-from conclave.cluster.backups.changes.layout import ChangeFile
-from conclave.cluster.backups.histories.history import History, Span, began_ms_of, ms_of
+from conclave.cluster.backups.changes.layout import ChangeFile, began_ms_of, ms_of
+from conclave.cluster.backups.histories.history import History, Span
 from conclave.cluster.model.backup import Period
 from conclave.cluster.times.lookup import SAME_SKEW_S, time_text
 

@@ -12,7 +12,7 @@ from typing import Final
 
 from conclave.cluster.backups import lineage
 from conclave.cluster.backups.archive import Archive
-from conclave.cluster.backups.changes.layout import Batch, ChangeFile
+from conclave.cluster.backups.changes.layout import Batch, ChangeFile, ms_of
 from conclave.cluster.backups.changes.replay import Doubt, Mismatch, Replay, Until
 from conclave.cluster.backups.destination.encryption import Identity, NoKey
 from conclave.cluster.backups.histories import survey
@@ -23,7 +23,8 @@ from conclave.cluster.backups.histories.choice import (
     candidates_near,
     choose,
 )
-from conclave.cluster.backups.histories.history import History, Span, ms_of
+from conclave.cluster.backups.histories.history import History, Span
+from conclave.cluster.backups.histories.unread import unread_in
 from conclave.cluster.backups.label import Backup
 from conclave.cluster.backups.shortfall import Shortfall
 from conclave.cluster.backups.snapshots.contents import contents_of
@@ -69,6 +70,7 @@ class Reader:
         """A file of the list is gone. Retention may have deleted it for a newer one."""
         self._histories = survey.histories_in(archive, backups)
         self.holdings.lines = survey.lines_of(self._histories, self._continues)
+        self.holdings.unread = unread_in(archive, backups[0].label.cluster, self._histories)
 
     def read(self, asked: Asked, *, keys_only: bool = True) -> tuple[Plan, SnapshotFile, Replay]:
         """The state of a request. Raises like `choose`.
@@ -167,7 +169,7 @@ class Reader:
             raise ConfigError(f"{span.snapshot.path} is gone") from error
 
     def _batches(self, file: ChangeFile) -> Iterator[Batch]:
-        """Raises `Mismatch` if the file is damaged or gone."""
+        """Raises `Mismatch` if the file is damaged, unreadable or gone."""
         try:
             return self.archive.batches(file, self._identity)
         except ConfigError as error:

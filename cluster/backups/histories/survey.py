@@ -13,12 +13,14 @@ from conclave.cluster.backups.changes.layout import (
     RECORDING,
     Batch,
     ChangeFile,
+    began_ms_of,
     current,
+    ms_of,
     recording_prefix,
 )
-from conclave.cluster.backups.histories.history import History, Line, began_ms_of, ms_of
+from conclave.cluster.backups.histories.history import History, Line
 from conclave.cluster.backups.histories.periods import last_skew_ms
-from conclave.cluster.backups.label import BACKUP_NAME, Backup
+from conclave.cluster.backups.label import Backup, SnapshotName
 from conclave.cluster.times.entry import Entry
 from conclave.cluster.times.lookup import Exact, Moment, Unknown, revision_at
 
@@ -55,6 +57,8 @@ def missing_end(archive: Archive, history: History) -> str | None:
         archive.path_of(f"{FOLDER}/{label.recording}"),
         history.recordings[label.recording],
     )
+    if (closed := f"{FOLDER}/{label.recording}") in archive.unreadable:
+        return archive.why_unreadable(closed)
     for name, number in archive.renamed(label.recording).items():
         if not files or number > files[-1].number:
             return f"{folder}/{name} has later changes, but it was renamed or unpacked"
@@ -69,21 +73,22 @@ def missing_end(archive: Archive, history: History) -> str | None:
 def _unreadable_snapshot(archive: Archive, history: History) -> str | None:
     """One that has lost its label may have begun another recording."""
     label = history.label
-    for name in sorted(archive.sizes.keys() - {each.label.name for each in archive.backups}):
-        if BACKUP_NAME.fullmatch(name):
-            cluster, sequence, time, end = name.rsplit("-", 3)
-            is_own = cluster == label.cluster and end.startswith(label.writer[:6])
-            if is_own and int(sequence) > label.sequence and ms_of(time) + 1e3 > history.ended_ms:
-                return f"{archive.path_of(name)} is corrupt: its label is missing or unreadable"
+    names = archive.sizes.keys() - {each.label.name for each in archive.backups}
+    for each in sorted(filter(None, map(SnapshotName.of, names)), reverse=True):
+        is_own = each.cluster == label.cluster and label.writer.startswith(each.writer)
+        if is_own and each.sequence > label.sequence and each.latest_ms > history.ended_ms:
+            if each.name in archive.unreadable:
+                return archive.why_unreadable(each.name)
+            return f"{archive.path_of(each.name)} is corrupt: its label is missing or unreadable"
     return None
 
 
 def _later_changes(archive: Archive, history: History, folders: Sequence[str]) -> str | None:
     """Such a recording may be of its writer, or of one whose snapshots are all gone."""
     label, named = history.label, {each.label.recording for each in archive.backups}
-    known = tuple(
-        recording_prefix(each.label.cluster, each.label.writer) for each in archive.backups
-    )
+    unread = archive.unread()
+    known = tuple(recording_prefix(e.label.cluster, e.label.writer) for e in archive.backups)
+    known += tuple(recording_prefix(each.cluster, each.writer) for each in unread)
     for name in sorted(set(filter(RECORDING.fullmatch, folders)) - named):
         if name.startswith(recording_prefix(label.cluster, label.writer)):
             is_later = began_ms_of(name) >= began_ms_of(label.recording or name)
@@ -92,7 +97,11 @@ def _later_changes(archive: Archive, history: History, folders: Sequence[str]) -
             is_later = name.rsplit("-", 3)[0] == label.cluster and not name.startswith(known)
             since_ms = history.ended_ms
         files = (e for e in archive.changes(name) if e.time_ms > since_ms and e.last > 1)
+        if is_later and f"{FOLDER}/{name}" in archive.unreadable:
+            return archive.why_unreadable(f"{FOLDER}/{name}")
         if is_later and any((e.after, e.last) != (history.last_revision,) * 2 for e in files):
+            if leading := [e for e in unread if e.may_be_in(name) and e.sequence > label.sequence]:
+                return archive.why_unreadable(leading[-1].name)
             folder = archive.path_of(f"{FOLDER}/{name}")
             return f"{folder} has later changes, but no snapshot leads to them"
     return None

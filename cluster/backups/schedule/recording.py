@@ -12,6 +12,7 @@ from typing import Final
 
 from conclave.cluster.backups.changes.layout import AUTH_BUCKETS, Users, recording_prefix
 from conclave.cluster.backups.changes.recorder import Job, Recorder, Report
+from conclave.cluster.backups.destination.errors import ObjectError
 from conclave.cluster.backups.destination.interface import Destination, destination_at
 from conclave.cluster.backups.label import BACKUP_NAME
 from conclave.cluster.backups.record import (
@@ -99,4 +100,6 @@ def _has_snapshot(data: Path, destination: Destination, recording: str) -> bool:
         check_mounted(record)
         was_superseded = read_record(data).newest != record.newest
         return was_superseded or record.recording != recording
+    except ObjectError:
+        pass  # it is there, and the next backup writes one that can be read
     return True

@@ -4,12 +4,10 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
-from contextlib import suppress
-from datetime import datetime
 from typing import Final, NamedTuple
 
-from conclave.cluster.backups.changes.layout import ChangeFile, current
-from conclave.cluster.backups.label import Backup, Label
+from conclave.cluster.backups.changes.layout import ChangeFile, current, ms_of
+from conclave.cluster.backups.label import Backup, Label, SnapshotName
 
 HOUR_S: Final = 3_600
 DAY_S: Final = 24 * HOUR_S
@@ -51,7 +49,7 @@ def expired(kept: Sequence[Kept], now_s: float, bytes_max: int = HISTORY_BYTES_M
 def expendable(found: Iterable[Backup], newest: Backup, keep: int) -> list[Backup]:
     """The backups that have `keep` successors, the oldest first. With 0, they are thinned out.
 
-    A successor has the same writer, continues the same history, and is not damaged. If a quorum
+    A successor has the same writer, continues the same history, and is usable. If a quorum
     has confirmed a backup, only confirmed ones succeed it. If it has keys, only those with keys do.
 
     Args:
@@ -70,42 +68,64 @@ def expendable(found: Iterable[Backup], newest: Backup, keep: int) -> list[Backu
 
 
 def expendable_changes(
-    left: Iterable[Backup], newest: Backup, keep: int, changes: Mapping[str, Sequence[ChangeFile]]
+    left: Iterable[Backup],
+    newest: Backup,
+    keep: int,
+    changes: Mapping[str, Sequence[ChangeFile]],
+    unread: Sequence[SnapshotName] = (),
 ) -> list[ChangeFile]:
     """The files that continue none of the backups whose changes stay, the oldest first.
 
     Args:
         left: the backups that stay. All changes of another history stay too.
         changes: the files of the writer's recordings, in order.
+        unread: the writer's snapshots that cannot be read. Their changes stay as if they could.
+            Each may be of another history.
     """
     left = list(left)
     series = _series(left, newest)
     spared = {each.label.recording for each in left if each not in series and not each.is_damaged}
+    spared |= {name for name in changes if any(each.may_be_in(name) for each in unread)}
     spared -= {each.label.recording for each in series}
     files = [each for name in sorted(changes.keys() - spared) for each in changes[name]]
     longest = {each for name in changes for each in current(changes[name])}
     bases = series if keep else _with_changes(series)
+    unread = _unexpired(unread, series, keep)[:1]
     while True:
         begins = {each.label.recording: each.label.revision for each in reversed(bases)}
         needed = {
             each
             for each in files
-            if each in longest and each.recording in begins and each.last >= begins[each.recording]
+            if each in longest and each.recording in begins
+            if each.last >= begins[each.recording] or any(each.time_ms >= e.time_ms for e in unread)
         }
-        if len(bases) == 1 or sum(each.size_bytes for each in needed) <= CHANGES_BYTES_MAX:
+        is_last = len(bases) == 1 and not unread
+        if is_last or sum(each.size_bytes for each in needed) <= CHANGES_BYTES_MAX:
             return [each for each in files if each not in needed]
-        bases = bases[1:]
+        bases, unread = bases if unread else bases[1:], ()
+
+
+def _unexpired(
+    unread: Sequence[SnapshotName], series: list[Backup], keep: int
+) -> list[SnapshotName]:
+    """Those whose changes would stay if they were in the series."""
+    if keep:
+        sequences = [each.label.sequence for each in series] + [each.sequence for each in unread]
+        return [each for each in unread if each.sequence in sorted(sequences)[-keep:]]
+    period_s, count = CHANGES_TIER
+    first_s = (_seconds(series[-1].label) // period_s - count) * period_s
+    return [each for each in unread if each.time_ms >= first_s * 1000]
 
 
 def _series(found: Iterable[Backup], newest: Backup) -> list[Backup]:
-    """The intact backups of one history, up to the newest."""
+    """The usable backups of one history, up to the newest."""
     tip = newest.label
     earlier = [
         each
         for each in found
         if (each.label.writer, each.label.history) == (tip.writer, tip.history)
         and each.label.sequence < tip.sequence
-        and not each.is_damaged
+        and each.is_usable
     ]
     return [*sorted(earlier, key=lambda each: each.label.sequence), newest]
 
@@ -142,9 +162,7 @@ def _firsts(series: list[Backup], period_s: int, count: int) -> list[Backup]:
 
 
 def _seconds(label: Label) -> int:
-    with suppress(ValueError):
-        return int(datetime.fromisoformat(label.time).timestamp())
-    return 0
+    return ms_of(label.time) // 1000
 
 
 def _worth(label: Label) -> frozenset[str]:

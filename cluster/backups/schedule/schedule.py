@@ -26,13 +26,13 @@ from conclave.cluster.model.errors import ClusterError, WaitTimeout
 from conclave.cluster.model.hints import AS_ROOT, Command, Hint, again, command, then
 from conclave.cluster.operations.worker import Worker
 from conclave.cluster.settings.backups import lag_max_ms
-from conclave.cluster.settings.config import ClusterPaths
+from conclave.cluster.settings.config import ClusterConfig, ClusterPaths
 from conclave.cluster.supervisor.supervisor import Supervisor
 
 if TYPE_CHECKING:
     from conclave.cluster.backups.schedule.before_compaction import SavedHistory
     from conclave.cluster.engine.comparer import Comparer
-    from conclave.cluster.model.backup import ListedSnapshot
+    from conclave.cluster.model.backup import ListedSnapshot, Undeleted
 
 LOOK_S: Final = 0.1
 IDLE_LOOK_S: Final = 0.5
@@ -131,6 +131,7 @@ class BackupSchedule:
         """The fields below are about this directory; "" = there is no schedule."""
         self._times = Timetable(0.0, None)
         self._newest: ListedSnapshot | None = None
+        self._undeleted: Undeleted | None = None
         self._recording = ""
         """The one that continues the newest backup."""
         self._saved_s = 0.0
@@ -177,6 +178,7 @@ class BackupSchedule:
             "lag_ms": round(lag_s * 1e3, 3),
             "revision": self._revision,
             "verified": self.verifier.last(self._directory),
+            "undeleted": self._undeleted,
             "error": error,
             "hint": str(hint),
             "failures": self._failures,
@@ -247,6 +249,10 @@ class BackupSchedule:
             raise ClusterError(self._error or "the backup was interrupted", hint=self._hint)
         return {"path": self._newest["path"], "revision": self._newest["revision"]}
 
+    async def try_rights(self, wanted: ClusterConfig, running: ClusterConfig) -> list[str]:
+        """As `rights.check_rights`, for other settings."""
+        return await self._worker.run(jobs.try_rights, wanted, running)
+
     async def take_locally(self) -> SavedHistory:
         """As `take_now`, but to the data directory. It needs no schedule."""
         await self._await_login("backup")
@@ -316,7 +322,7 @@ class BackupSchedule:
         self._directory, self._attempt = directory, None
         self._times = Timetable(boot_clock.now_s(), None if age is None else age / 1e3)
         self._newest, self._confirmed = record.newest, None if age is None else record.confirmed
-        self._recording = record.recording
+        self._recording, self._undeleted = record.recording, record.undeleted
         self._saved_s = self._noted_s = boot_clock.now_s()
         self._revision = record.newest["revision"] if record.newest else 0
         self._error, self._hint = "", Hint()
@@ -378,6 +384,7 @@ class BackupSchedule:
         self._recording, self._revision = outcome["recording"], newest["revision"]
         self._saved_s = self._saved_s if outcome["doubt"] else max(self._saved_s, began_s)
         self._confirmed = outcome["confirmed"] or self._confirmed
+        self._undeleted = outcome["undeleted"]
         if outcome["is_new"]:
             self._supervisor.events.append(
                 "backup.saved",

@@ -14,15 +14,15 @@ from collections.abc import Callable
 from contextlib import AbstractContextManager, ExitStack, suppress
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Final, NamedTuple, TypedDict
+from typing import Any, Final, NamedTuple, TypedDict
 
 from msgspec.structs import replace
 
 from conclave.cluster.backups import lineage
-from conclave.cluster.backups.archive import Archive
+from conclave.cluster.backups.archive import Archive, Unreadable
 from conclave.cluster.backups.catalogue import listed
-from conclave.cluster.backups.changes.bookmark import read_bookmark
-from conclave.cluster.backups.changes.layout import FOLDER, recording_prefix
+from conclave.cluster.backups.changes.bookmark import Bookmark, read_bookmark
+from conclave.cluster.backups.changes.layout import FOLDER, current, recording_prefix
 from conclave.cluster.backups.destination.encryption import Identity
 from conclave.cluster.backups.destination.interface import destination_at
 from conclave.cluster.backups.histories.origin import First, Origin, origin_of
@@ -32,13 +32,13 @@ from conclave.cluster.backups.record import (
     ELSEWHERE,
     Outline,
     check_mounted,
-    damaged_paths,
     home_id,
     record_with_token,
     remember_directory,
     write_record,
     writer_id,
 )
+from conclave.cluster.backups.schedule.deletion import Deletion
 from conclave.cluster.backups.schedule.recording_end import reason_to_keep_changes
 from conclave.cluster.backups.schedule.retention import expendable, expendable_changes
 from conclave.cluster.backups.snapshots import files
@@ -48,7 +48,7 @@ from conclave.cluster.directories.missing import mount_point
 from conclave.cluster.host.event import rfc3339
 from conclave.cluster.host.ownership import make_folder
 from conclave.cluster.host.refusal import FULL
-from conclave.cluster.model.backup import ListedSnapshot
+from conclave.cluster.model.backup import ListedSnapshot, Undeleted
 from conclave.cluster.model.errors import Degraded
 from conclave.cluster.model.hints import command
 from conclave.cluster.model.location import is_object_url
@@ -90,6 +90,7 @@ class Outcome(TypedDict):
     """When the snapshot was taken; None = no quorum has confirmed it."""
     doubt: str
     deleted: int
+    undeleted: Undeleted | None
     beyond_limit: int
     """The files with the cluster's name that the schedule does not count."""
     warnings: list[str]
@@ -118,9 +119,7 @@ def take(choose: Choose, settings: Settings) -> Outcome:
     deleted = series.prune(newest)
     series.save_record(newest, outline, confirmed)  # with the files that were found damaged
     named = [each for each in series.found if each.label.cluster == settings.cluster]
-    counted = sum(
-        each.label.history == newest.label.history and not each.is_damaged for each in named
-    )
+    counted = sum(each.label.history == newest.label.history and each.is_usable for each in named)
     return {
         "newest": listed(newest),
         "recording": newest.label.recording,
@@ -129,6 +128,7 @@ def take(choose: Choose, settings: Settings) -> Outcome:
         "confirmed": confirmed,
         "doubt": member.doubt,
         "deleted": deleted,
+        "undeleted": series.undeleted,
         "beyond_limit": max(0, len(named) - (settings.keep or counted)),
         "warnings": [*member.warnings, *series.warnings][:WARNINGS_MAX],
         "suspects": list(member.suspects),
@@ -152,14 +152,19 @@ class _Series:
         with files.writing(data / "backups.json", ""):
             self._record = record_with_token(data).about(destination.location)
         self._writer = writer_id(data, self._record)
-        self._recording = self._present_recording()
+        bookmark = self._bookmark()
+        self._recording, self._batches = (
+            (bookmark.recording, bookmark.number) if bookmark else ("", 0)
+        )
         self.restored = last_restore(data)
         self.outdated: str | None = None
         """As in `Outcome`."""
-        self._archive = Archive(destination, damaged_paths(data, destination.location))
+        self._archive = Archive(destination, data)
         self.found = self._archive.backups
         """Of all clusters, the newest last."""
         self.warnings: list[str] = []
+        self.undeleted, self._expired = self._record.undeleted, self._record.expired
+        """Both are as in `Record`."""
         self._damaged = {*self._record.damaged} & self._archive.sizes.keys()
         """The names of those that a backup has found to be."""
         if destination.path:
@@ -170,10 +175,11 @@ class _Series:
     def _own(self) -> list[Backup]:
         return [each for each in self.found if each.label.writer == self._writer]
 
-    def _present_recording(self) -> str:
+    def _bookmark(self) -> Bookmark | None:
+        """That of the present recording."""
         settings = self._settings
         found = read_bookmark(settings.data, self._destination.location, settings.encrypt_to)
-        return found.recording if found and self._has_recorded(found.recording) else ""
+        return found if found and self._has_recorded(found.recording) else None
 
     def _has_recorded(self, recording: str) -> bool:
         return recording.startswith(recording_prefix(self._settings.cluster, self._writer))
@@ -191,7 +197,7 @@ class _Series:
             if (old := self._open(previous)) is None:
                 continue
             label = previous.label
-            if doubt and summary.revision <= label.revision:
+            if doubt and summary.revision <= label.revision and previous.is_readable:
                 raise Degraded(f"{doubt}, and has no newer ones", hint=command("status"))
             watched = label.recording == self._recording != ""
             reason = lineage.reason_to_keep(old, snapshot, watched=watched)
@@ -232,6 +238,7 @@ class _Series:
             sha256=summary.sha256,
             quorum=not doubt,
             recording="" if self.outdated else self._recording,
+            batches=self._batches,
             before_compaction=settings.before_compaction,
             cluster_id=settings.cluster_id,
             parent=origin.parent,
@@ -265,12 +272,21 @@ class _Series:
         label, is_encrypted = previous.label, bool(self._settings.encrypt_to)
         if self._settings.before_compaction:  # the file needs that mark, and the present time
             return False
+        if previous.label.name in self._archive.unreadable or self._lacks_changes(previous):
+            return False
         wanted = (True, summary.keys, self._recording, is_encrypted)
         return (label.quorum, label.keys, label.recording, bool(previous.file_sha256)) == wanted
 
+    def _lacks_changes(self, backup: Backup) -> bool:
+        """Whether the newest state needs a file after the backup that cannot be read."""
+        files = [each for each in self._archive.after(backup) if not backup.label.has(each)]
+        self._archive.try_reading(oldest := files[:1])
+        return any(each.name in self._archive.unreadable for each in oldest)
+
     def _next_name(self, time: str) -> tuple[int, str]:
         """The next sequence number, and an unused name with it."""
-        sequence = max((each.label.sequence for each in self.found), default=0)
+        unread = (each.sequence for each in self._archive.unread())
+        sequence = max([0, *unread, *(each.label.sequence for each in self.found)])
         moment, suffix = re.sub(r"[-:]|\.\d+", "", time), SUFFIXES[bool(self._settings.encrypt_to)]
         while True:
             sequence += 1
@@ -285,10 +301,15 @@ class _Series:
         outline = record.outline if is_outlined else None
         if backup.is_damaged:
             return None
+        if not backup.is_readable:
+            return outline
         if backup.file_sha256 or (outline and not is_local):
             return outline if self._is_intact(backup) else None
         try:
             return self._archive.snapshot(backup, Identity(None), self._scratch)
+        except Unreadable:
+            self._replace(backup, is_readable=False)
+            return outline
         except (ConfigError, OSError) as error:
             if isinstance(error, OSError) and (error.errno in FULL or not is_local):
                 raise
@@ -305,49 +326,55 @@ class _Series:
                 return True
             if has_content(Path(backup.path), backup.label.sha256):
                 return True
+        except Unreadable:
+            self._replace(backup, is_readable=False)
+            return False
         except ConfigError:
             pass
         self._mark_damaged(backup)
         return False
 
+    def _replace(self, backup: Backup, **facts: Any) -> None:
+        self.found[self.found.index(backup)] = backup._replace(**facts)
+
     def _mark_damaged(self, backup: Backup) -> None:
-        self.found[self.found.index(backup)] = backup._replace(is_damaged=True)
+        self._replace(backup, is_damaged=True)
         self._damaged.add(backup.label.name)
         self.warnings.append(f"{backup.path} is damaged or was changed, and stays")
 
     def prune(self, newest: Backup) -> int:
         """Delete the expendable files that are as they were written, and return the number of
         snapshots. The backup itself has succeeded, so an error is only a warning."""
-        deleted = 0
-        for each in expendable(self.found, newest, self._settings.keep):
-            try:
-                if self._is_intact(each):
-                    self._destination.delete(each.names)
-                    self.found.remove(each)
-                    deleted += 1
-            except OSError as error:
-                self.warnings.append(f"cannot delete {each.path}: {error.strerror}")
+        deletion, before = Deletion(self._destination), len(self.found)
+        expired = expendable(self.found, newest, self._settings.keep)
+        deletion.of_snapshots(expired, self._is_intact, self.found.remove)
+        deletion.of_files(self._lone_envelopes())
         try:
-            self._prune_envelopes()
-            self._prune_changes(newest)
+            self._prune_changes([e for e in self._own() if e not in expired], newest, deletion)
         except OSError as error:
-            self.warnings.append(f"cannot delete old files: {error.strerror}")
-        return deleted
+            deletion.note(error, FOLDER)
+        if undeleted := deletion.undeleted():
+            self.warnings.append(f"cannot delete {undeleted['path']}: {undeleted['reason']}")
+        self.undeleted, self._expired = undeleted, self._expired if undeleted else {}
+        return before - len(self.found)
 
-    def _prune_envelopes(self) -> None:
+    def _lone_envelopes(self) -> list[str]:
         """A backup that has failed may have left its label."""
         end, sizes = f"-{self._writer[:6]}{SUFFIXES[1]}{ENVELOPE_SUFFIX}", self._archive.sizes
         labels = (name for name in sizes if name.endswith(end))
-        if left := [name for name in labels if name.removesuffix(ENVELOPE_SUFFIX) not in sizes]:
-            self._destination.delete(left)
+        return [name for name in labels if name.removesuffix(ENVELOPE_SUFFIX) not in sizes]
 
-    def _prune_changes(self, newest: Backup) -> None:
+    def _prune_changes(self, left: list[Backup], newest: Backup, deletion: Deletion) -> None:
         """A recording that has begun during this backup has no snapshot yet, and stays."""
         names = set(filter(self._has_recorded, self._archive.recordings()))
-        names -= {self._present_recording()} - {self._recording}
+        if (present := self._bookmark()) and present.recording != self._recording:
+            names.discard(present.recording)
         changes = {name: self._archive.changes(name) for name in names}
-        if old := expendable_changes(self._own(), newest, self._settings.keep, changes):
-            self._destination.delete([each.name for each in old])
+        unread = [e for e in self._archive.unread() if self._writer.startswith(e.writer)]
+        old = expendable_changes(left, newest, self._settings.keep, changes, unread)
+        longest = {each for files in changes.values() for each in current(files)}
+        self._expired = {each.recording: each.number for each in old if each in longest}
+        deletion.of_files([each.name for each in old])
         for name in names - {self._recording} if self._destination.path else ():
             with suppress(OSError):  # it is not empty
                 os.rmdir(self._archive.path_of(f"{FOLDER}/{name}"))
@@ -360,9 +387,12 @@ class _Series:
             mount=mount_point(directory) if directory else "",
             newest=listed(newest),
             outline=outline,
+            label=newest.label,
             recording=newest.label.recording,
             confirmed=confirmed or self._record.confirmed,
             damaged=sorted(self._damaged),
+            undeleted=self.undeleted,
+            expired=self._expired,
         )
         with suppress(OSError):
             write_record(settings.data, record)

@@ -13,7 +13,7 @@ from typing import Final, TypeVar
 
 from conclave import progress
 from conclave.cluster.backups import catalogue
-from conclave.cluster.backups.archive import Archive
+from conclave.cluster.backups.archive import Archive, Unreadable
 from conclave.cluster.backups.changes.bookmark import Bookmark, read_bookmark
 from conclave.cluster.backups.changes.layout import (
     FOLDER,
@@ -32,22 +32,28 @@ from conclave.cluster.backups.histories.choice import Asked, Plan
 from conclave.cluster.backups.histories.history import History
 from conclave.cluster.backups.histories.reader import Reader, facts_of
 from conclave.cluster.backups.histories.survey import histories_in, missing_end
+from conclave.cluster.backups.histories.unread import needed_for_end
 from conclave.cluster.backups.label import BACKUP_NAME, ENVELOPE_SUFFIX, Backup
 from conclave.cluster.backups.record import home_id, write_verification
 from conclave.cluster.backups.shortfall import known_shortfall
 from conclave.cluster.backups.snapshots.contents import Contents, contents_of
 from conclave.cluster.backups.state import fetching
-from conclave.cluster.backups.verification.orphans import orphan_problems
+from conclave.cluster.backups.verification.orphans import (
+    expired_changes,
+    orphan_problems,
+    unexpired,
+)
 from conclave.cluster.backups.verification.trial import failure_of
 from conclave.cluster.model.backup import Problem, StartedState, Verification
 from conclave.cluster.model.errors import BadRequest, NotExact
-from conclave.cluster.model.hints import command, either
+from conclave.cluster.model.hints import command, either, then
 from conclave.cluster.times.lookup import time_text
 from conclave.node.errors import ConfigError
 from conclave.node.storage.restore import summary_if_restorable
 from conclave.node.storage.snapshot_file import SnapshotFile
 
 PROBLEMS_MAX: Final = 100
+UNREADABLE_MAX: Final = 1_000
 T = TypeVar("T")
 R = TypeVar("R")
 
@@ -70,12 +76,13 @@ def verify(
     saved = read_bookmark(data, destination.location, None)  # first, so that the list has it
     known = known_shortfall(cluster, data, destination.location)
     with fetching(place, directory):
-        archive = Archive(destination)
+        archive = Archive(destination, data, rechecks=True)
         is_checked = _recordings_of(archive, None if location else cluster, known.writer)
         orphans = orphan_problems(archive, cluster, data, is_checked)
         result = _Check(archive, Identity(identity), data, directory).run(
             None if location else cluster, saved, orphans
         )
+        result["warnings"] += islice(expired_changes(archive, data, is_checked), PROBLEMS_MAX)
         if own_backups := [each for each in archive.backups if each.label.writer == known.writer]:
             result["unsaved"] = known.lack(archive.reach(own_backups[-1])) or ""
     result |= {"time": time_text(began_s), "ms": (time.time() - began_s) * 1e3}
@@ -92,6 +99,19 @@ def _recordings_of(archive: Archive, cluster: str | None, writer: str) -> Callab
     writers = {writer, *(e.label.writer for e in archive.backups if e.label.home == home_id())}
     prefixes = tuple(recording_prefix(cluster, each) for each in writers)
     return lambda name: name.startswith(prefixes)
+
+
+def _unreadable_end(archive: Archive, cluster: str, histories: list[History]) -> Problem | None:
+    """Only a file that the newest state needs is a problem. Old ones are archived on purpose."""
+    own = [each for each in histories if each.label.cluster == cluster]
+    if (name := needed_for_end(archive, cluster, own)) is None:
+        return None
+    error, location = archive.unreadable[name], archive.destination.location
+    return {
+        "path": location,  # the file would count as damaged
+        "text": f"the newest state needs {error.url}, which cannot be read: {error.strerror}",
+        "hint": str(then(error.hint, command("snapshot.verify", location))),
+    }
 
 
 class _Check:
@@ -119,7 +139,7 @@ class _Check:
             e for e in archive.backups if not cluster or (e.label.cluster, e.label.home) == own
         ]
         self._check_labels(cluster)
-        if not (backups or self._problems or orphans):
+        if not (backups or self._problems or orphans or archive.unread(cluster)):
             text = f"there are no scheduled backups in {archive.destination.location}"
             raise BadRequest(text, hint="check the path, and that the files have their own names")
         for source in dict.fromkeys((each.label.cluster, each.label.home) for each in backups):
@@ -130,13 +150,21 @@ class _Check:
             if self._gaps(recording, backups, saved):  # a deletion or a new file may explain them
                 archive.changes(recording, again=True)
                 self._problems |= self._gaps(recording, Archive(archive.destination).backups, saved)
+        files = [each for name in recordings for each in current(archive.changes(name))]
+        self._check_disk()
+        clusters, histories = (
+            [cluster] if cluster else archive.clusters(),
+            histories_in(archive, backups),
+        )
         problems: list[Problem] = [{"path": p, "text": t} for p, t in self._problems.items()]
+        problems += filter(None, (_unreadable_end(archive, name, histories) for name in clusters))
         return {
             "directory": archive.destination.location,
             "time": "",
             "problems": [*problems, *orphans][:PROBLEMS_MAX],
-            "snapshots": len(backups),
-            "change_files": sum(len(current(archive.changes(each))) for each in recordings),
+            "unreadable": catalogue.unreadable_in(archive, clusters, histories)[-UNREADABLE_MAX:],
+            "snapshots": sum(each.label.name not in archive.unreadable for each in backups),
+            "change_files": sum(each.name not in archive.unreadable for each in files),
             "replays": self._replays,
             "started": self._started,
             "unsaved": "",
@@ -145,11 +173,17 @@ class _Check:
             "ms": 0.0,
         }
 
+    def _check_disk(self) -> None:
+        """A file that its disk cannot read is damaged."""
+        for name, error in self._archive.unreadable.items():
+            if error.errno == EIO and self._archive.destination.path:
+                self._problems[error.url] = self._archive.why_unreadable(name)
+
     def _check_labels(self, cluster: str | None) -> None:
         """Find the backups that no list shows any more."""
         archive, labelled = self._archive, {each.label.name for each in self._archive.backups}
-        clusters = {each.label.cluster for each in archive.backups}
-        for name in sorted(archive.sizes.keys() - labelled):
+        clusters = archive.clusters()
+        for name in sorted(archive.sizes.keys() - labelled - archive.unreadable.keys()):
             # A copy that the user has renamed may have the form of a name, and another cluster's.
             parts = BACKUP_NAME.fullmatch(name)
             is_backup = parts and (
@@ -168,9 +202,9 @@ class _Check:
         for name in archive.recordings():
             if not RECORDING.fullmatch(name):
                 yield f"{self._folder(name)} is ignored, because of its name"
-            elif name in recordings:
-                for each in sorted(archive.destination.sizes(f"{FOLDER}/{name}")):
-                    if not NAME.fullmatch(each) and not each.startswith("."):
+            elif name in recordings and f"{FOLDER}/{name}" not in archive.unreadable:
+                for each, size in sorted(archive.destination.sizes(f"{FOLDER}/{name}").items()):
+                    if size and not NAME.fullmatch(each) and not each.startswith("."):
                         yield f"{self._folder(name)}/{each} is ignored, because of its name"
 
     def _check_cluster(self, backups: list[Backup]) -> None:
@@ -189,10 +223,13 @@ class _Check:
             self._start_newest(backups)
 
     def _check_end(self, history: History) -> None:
-        if text := missing_end(self._archive, history):
+        is_closed = f"{FOLDER}/{history.label.recording}" in self._archive.unreadable
+        if not is_closed and (text := missing_end(self._archive, history)):
             self._problems[self._folder(history.label.recording)] = text
 
     def _check_snapshot(self, backup: Backup) -> tuple[SnapshotFile, Contents] | None:
+        if not backup.is_readable:
+            return None
         if backup.file_sha256 and not self._identity.path:
             self._encrypted += 1
             self._archive.check_encrypted(backup)
@@ -225,6 +262,8 @@ class _Check:
                 with suppress(NotExact, NoKey):
                     self._start(*reader.read(Asked(each["revision"], None, each["history"])))
         for name, text in reader.holdings.damaged.items():
+            if name in self._archive.unreadable:
+                continue
             if os.path.basename(name) in self._archive.destination.sizes(os.path.dirname(name)):
                 self._problems.setdefault(self._archive.path_of(name), text)
 
@@ -253,8 +292,8 @@ class _Check:
 
     def _check_file(self, file: ChangeFile) -> Iterator[Batch] | None:
         if file.is_encrypted and not self._identity.path:
-            self._encrypted += 1
             self._archive.stored(file)
+            self._encrypted += 1
             return None
         return self._archive.batches(file, self._identity)
 
@@ -270,7 +309,9 @@ class _Check:
         self, recording: str, backups: list[Backup], saved: Bookmark | None
     ) -> dict[str, str]:
         """Files are deleted from the beginning, up to a snapshot. Any other file is missed."""
-        files, folder = current(self._archive.changes(recording)), self._folder(recording)
+        if f"{FOLDER}/{recording}" in self._archive.unreadable:
+            return {}
+        files, folder = unexpired(self._archive, self._data, recording), self._folder(recording)
         revisions = [each.label.revision for each in backups if each.label.recording == recording]
         spans = [(a.last, b.after) for a, b in pairwise(files) if not b.follows(a)]
         if files and (earlier := [each for each in revisions if each < files[0].after]):
@@ -290,10 +331,10 @@ class _Check:
         return self._archive.path_of(f"{FOLDER}/{recording}")
 
     def _noting(self, path: str, check: Callable[[T], R], file: T) -> R | None:
-        """None = the file is damaged, or the schedule has deleted it."""
+        """None = the file is damaged or unreadable, or the schedule has deleted it."""
         try:
             return check(file)
-        except FileNotFoundError:
+        except (FileNotFoundError, Unreadable):
             pass
         except ConfigError as error:
             self._problems[path] = str(error)

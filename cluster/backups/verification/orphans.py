@@ -2,12 +2,13 @@
 
 A schedule has such changes for a moment: a recording begins before its first snapshot, and
 retention deletes a snapshot before its changes. So a finding counts only if it lasts.
+A lifecycle rule that deletes by age leaves such changes too, but they are the oldest files.
 """
 
 from __future__ import annotations
 
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from shlex import quote
 from typing import Final, NamedTuple
@@ -21,6 +22,7 @@ from conclave.cluster.backups.changes.layout import (
     RECORDING,
     ChangeFile,
     current,
+    ms_of,
     recording_prefix,
 )
 from conclave.cluster.backups.record import read_record, writer_id
@@ -54,8 +56,7 @@ def orphan_problems(
     location = archive.destination.location
 
     def find(archive: Archive) -> dict[str, Orphans]:
-        names = filter(is_checked, filter(RECORDING.fullmatch, archive.recordings()))
-        found = {name: each for name in sorted(names) if (each := _orphans(archive, name)).files}
+        found = {k: v for k, v in _all(archive, data, is_checked) if not _have_expired(archive, v)}
         return {k: v for k, v in found.items() if not _awaits_snapshot(k, cluster, data, location)}
 
     found, began_s = find(archive), time.monotonic()
@@ -78,8 +79,42 @@ def orphan_problems(
     return [_problem(archive, name, each, cluster) for name, each in found.items()]
 
 
-def _orphans(archive: Archive, recording: str) -> Orphans:
-    files = [each for each in current(archive.changes(recording)) if each.last > each.after]
+def expired_changes(
+    archive: Archive, data: Path, is_checked: Callable[[str], bool]
+) -> Iterator[str]:
+    """A warning for each recording whose snapshot was deleted for its age. Raises `OSError`."""
+    for name, each in _all(archive, data, is_checked):
+        if _have_expired(archive, each):
+            yield f"{_text(archive, name, each)}; it may have expired, like all older files"
+
+
+def unexpired(archive: Archive, data: Path, recording: str) -> list[ChangeFile]:
+    """The `current` files, without those that retention has failed to delete. Raises `OSError`."""
+    number = read_record(data).about(archive.destination.location).expired.get(recording, 0)
+    return [each for each in current(archive.changes(recording)) if each.number > number]
+
+
+def _all(
+    archive: Archive, data: Path, is_checked: Callable[[str], bool]
+) -> Iterator[tuple[str, Orphans]]:
+    unread = archive.unread()
+    for name in sorted(filter(is_checked, filter(RECORDING.fullmatch, archive.recordings()))):
+        found = _orphans(archive, name, unexpired(archive, data, name))
+        if found.files and not any(each.may_be_in(name) for each in unread):
+            yield name, found
+
+
+def _have_expired(archive: Archive, orphans: Orphans) -> bool:
+    """Whether the beginning of their recording is gone too, and all snapshots are later."""
+    first = orphans.files[0]
+    cluster, files = first.recording.rsplit("-", 3)[0], archive.changes(first.recording)
+    times = [ms_of(each.label.time) for each in archive.backups if each.label.cluster == cluster]
+    has_beginning = min(each.first_number for each in files) == 1
+    return not has_beginning and min(times, default=0) > first.time_ms
+
+
+def _orphans(archive: Archive, recording: str, files: list[ChangeFile]) -> Orphans:
+    files = [each for each in files if each.last > each.after]
     labels = [each.label for each in archive.backups if each.label.recording == recording]
     if not labels:
         return Orphans(files, are_all=True)
@@ -109,6 +144,12 @@ def _is_young(recording: str) -> bool:
     return (age_ms(_beginning(recording)) or 0) < YOUNG_MS
 
 
+def _text(archive: Archive, recording: str, orphans: Orphans) -> str:
+    folder, files = archive.path_of(f"{FOLDER}/{recording}"), orphans.files
+    revisions = f"revisions {files[0].after + 1} to {files[-1].last}"
+    return f"no snapshot leads to the changes in {folder}: {revisions}"
+
+
 def _problem(archive: Archive, recording: str, orphans: Orphans, cluster: str) -> Problem:
     folder, location = archive.path_of(f"{FOLDER}/{recording}"), archive.destination.location
     first, last = orphans.files[0], orphans.files[-1]
@@ -116,8 +157,7 @@ def _problem(archive: Archive, recording: str, orphans: Orphans, cluster: str) -
     verify = command("snapshot.verify", location).on(cluster)
     return {
         "path": f"{folder}/*-{first.after}-*",
-        "text": f"no snapshot leads to the changes in {folder}: "
-        f"revisions {first.after + 1} to {last.last}",
+        "text": _text(archive, recording, orphans),
         "hint": f"put back their snapshot; or, to give them up, move {what} out of "
         f"{quote(archive.path_of(FOLDER))}; then {verify}",
     }

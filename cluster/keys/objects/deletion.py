@@ -263,7 +263,7 @@ def _usable(backups: Backups) -> tuple[Archive, str, list[Backup]]:
     """Their archive, its directory, and the snapshots to search, the oldest first."""
     reader, asked = reader_of(*backups[:3], Path(gettempdir()), present=backups.present)
     history = current_line(reader.holdings, asked)[0]
-    intact = [each for each in history.snapshots if not each.is_damaged]
+    intact = [each for each in history.snapshots if each.is_usable]
     return reader.archive, reader.holdings.location, intact
 
 

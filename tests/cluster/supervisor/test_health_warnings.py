@@ -13,7 +13,7 @@ from conclave.cluster.supervisor.health_warnings import (
     Outlook,
     expired,
     nearly_full,
-    of_verification,
+    of_backups,
     strictly,
     warnings_of,
 )
@@ -167,11 +167,27 @@ def test_text_has_each_warning_once():
 
 
 def test_verification_without_the_key_is_a_warning_that_degrades_nothing():
-    warnings = of_verification("prod", {"encrypted": 3})
+    warnings = [*of_backups("prod", {"encrypted": 3, "unreadable": []}, None)]
 
     health = strictly({"state": "healthy", "reasons": [], "warnings": warnings})
 
     assert "only the checksums of 3 encrypted files" in warnings[0]["text"]
     assert warnings[0]["hint"] == "conclave snapshot verify --identity FILE -c prod"
     assert (health["state"], health["reasons"]) == ("healthy", [])
-    assert of_verification("prod", {"encrypted": 0}) == of_verification("prod", None) == []
+    assert not [*of_backups("prod", {"encrypted": 0, "unreadable": []}, None)]
+    assert not [*of_backups("prod", None, None)]
+
+
+def test_file_that_retention_cannot_delete_fails_the_strict_check_unlike_an_archived_one():
+    file = {"path": "/b/old.db.gz", "reason": "it is locked", "hint": "unlock it"}
+    verified = {"encrypted": 0, "unreadable": [file]}
+    warnings = [*of_backups("prod", verified, file | {"files": 2})]
+
+    health = strictly({"state": "healthy", "reasons": [], "warnings": warnings})
+
+    assert [each["code"] for each in warnings] == ["backup-unreadable", "backup-not-deleted"]
+    [reason] = health["reasons"]
+    assert reason["text"].endswith(
+        "2 expired files of the backups, such as /b/old.db.gz: it is locked"
+    )
+    assert reason["hint"].startswith("unlock it")

@@ -239,6 +239,7 @@ def start(session: Session, wanted: Wanted) -> None:
     config = config_from(chosen_name(session), [])
     is_new = not paths_of(config).config.exists()
     launched = launch_cluster(session, config, timeout_s=wanted.ready_timeout_ms / 1e3)
+    session.warn(launched.warnings)
     client = ClusterClient(config.name)
     status = launched.status or client.status()
     services = []

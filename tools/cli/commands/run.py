@@ -226,6 +226,7 @@ def run(
     forget_credentials(config, is_named=named_here(ctx))
     timeout_s = options["timeout"] and options["timeout"] / 1_000
     launched = launch_cluster(session, config, timeout_s=timeout_s, owner=os.getpid(), level=STEPS)
+    session.warn(launched.warnings)
     client = ClusterClient(config.name)
     with contextlib.ExitStack() as exits:
         if not launched.already_up:

@@ -238,7 +238,7 @@ def verify_command(session: Session, directory: str | None, identity: str | None
     same once a day.
 
     The exit code is 5 if a file is damaged or missing, or if the latest writes are not saved. It is
-    12 if only checksums were verified, because --identity is missing.
+    12 if an older file cannot be read, or if only checksums were verified without --identity.
     """
     from tempfile import TemporaryDirectory
 
@@ -250,7 +250,8 @@ def verify_command(session: Session, directory: str | None, identity: str | None
     name = _flushed_name(session, directory)
     with TemporaryDirectory() as scratch, WorkBar("verifying", shown=session.draws):
         result = verify_backups(Access(), params, Path(scratch), name)
-    is_proved = not any(result[name] for name in ("problems", "unsaved", "warnings", "encrypted"))
+    doubts = ("problems", "unsaved", "warnings", "encrypted", "unreadable")
+    is_proved = not any(map(result.get, doubts))
     lines = list(verification_lines(result))
     if is_proved:
         lines.append("The backups are intact.")
@@ -265,6 +266,7 @@ def verify_command(session: Session, directory: str | None, identity: str | None
             f"{counted(result['encrypted'], 'encrypted file')} had the right checksum, but nothing "
             "was restored from them; to prove that, add --identity FILE"
         )
+    if result["encrypted"] or result["unreadable"]:
         click.get_current_context().exit(Exit.VOID)
 
 

@@ -98,7 +98,7 @@ def up_command(ctx: click.Context, /, **options: Any) -> None:
         backup, warnings = (None, []) if launched.already_up else loaded_backup(config, status)
         warnings += ignored_snapshot(config) if options["seed_path"] else []
         warnings += [*ignored_state(config, status), *local_backups(status)]
-        warnings += [*displaced, *(changed["warnings"] if changed else ())]
+        warnings += [*launched.warnings, *displaced, *(changed["warnings"] if changed else ())]
         if not any(NOSPACE in text for text in warnings):  # after a new quota, the hint differs
             warnings += alarm_warnings(status)
         given = {"warnings": warnings, "backup": backup, "reconfigured": changed}

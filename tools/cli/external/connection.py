@@ -25,6 +25,7 @@ from conclave.cluster.engine.external.description import ExternalCluster, Secret
 from conclave.cluster.engine.external.history import Record
 from conclave.cluster.engine.external.history_file import HistoryFile
 from conclave.cluster.engine.external.look import Look, look
+from conclave.cluster.entry.rights import try_backups
 from conclave.cluster.host import exit_message
 from conclave.cluster.methods.cluster import Down, StoppedCluster
 from conclave.cluster.model.document import StatusDocument
@@ -41,6 +42,7 @@ from conclave.cluster.model.external import replaced_hint
 from conclave.cluster.model.hints import command, separated
 from conclave.cluster.settings.config import (
     ClusterConfig,
+    check_new_backups,
     load,
     other_kind,
 )
@@ -54,7 +56,7 @@ from conclave.tools.cli.external.access import (
 )
 from conclave.tools.cli.framework.session import Session
 from conclave.tools.own_program import conclave_command
-from conclave.tools.settings.cluster_options.backups import check_backups, chosen_backups
+from conclave.tools.settings.cluster_options.backups import chosen_backups
 from conclave.tools.terminal.view.health_view import health_lines
 from conclave.tools.terminal.view.table import printable
 from conclave.wording import counted
@@ -103,7 +105,8 @@ class Connection:
         if options.get("metrics_listen") is not None:
             chosen["metrics_listen"] = options["metrics_listen"]
         settings = dataclasses.replace(earlier, **chosen)
-        check_backups(settings, earlier)
+        check_new_backups(settings, earlier)
+        self.warnings += try_backups(settings, reconnects=True)
         check_new_metrics_port(settings.metrics_listen, earlier.metrics_listen)
         self._accepts_loss = bool(options.get("accept_data_loss"))
         cluster, secrets = self._wanted(options)

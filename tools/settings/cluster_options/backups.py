@@ -9,9 +9,8 @@ from typing import Any
 import click
 
 from conclave.cluster.model.backup import recipients_in
-from conclave.cluster.model.location import is_object_url
 from conclave.cluster.settings.backups import KEEP_MAX
-from conclave.cluster.settings.config import OF_BACKUPS, ClusterConfig, check_new_backups
+from conclave.cluster.settings.config import OF_BACKUPS, ClusterConfig
 from conclave.tools.settings.click_types import Location, click_type, whole_duration
 
 
@@ -93,16 +92,3 @@ def chosen_backups(options: Mapping[str, Any], base: ClusterConfig) -> dict[str,
             "the other backup options require --backup-every, such as --backup-every 1h"
         )
     return {name: getattr(base, name) for name in OF_BACKUPS} | given
-
-
-def check_backups(wanted: ClusterConfig, base: ClusterConfig) -> None:
-    """Check the new settings. An object store gets one request, so that a mistake shows at once.
-
-    Raises:
-        BadRequest: backups cannot be written with them.
-    """
-    check_new_backups(wanted, base)
-    if is_object_url(wanted.backup_to) and wanted.backup_to != base.backup_to:
-        from conclave.cluster.backups.jobs import probe_destination  # few commands need it
-
-        probe_destination(wanted.backup_to)

@@ -21,13 +21,13 @@ from conclave.cluster.settings.config import (
     EngineName,
     LeaderLoss,
     Transport,
+    check_new_backups,
     other_kind,
 )
 from conclave.cluster.settings.engine_defaults import default_config, leader_loss_settings
 from conclave.tools.settings.click_types import FILE, KEY_FILE, PathType, SnapshotPath, duration
 from conclave.tools.settings.cluster_options.backups import (
     backup_options,
-    check_backups,
     chosen_backups,
 )
 from conclave.tools.settings.cluster_options.limits import (
@@ -303,7 +303,7 @@ def cluster_config(
     if not wanted.seed_path and of_seed & (chosen.keys() - preset):
         text = "--identity, --keep-revisions and --skip-hash-check require --from-snapshot"
         raise click.UsageError(text)
-    check_backups(wanted, base)
+    check_new_backups(wanted, base)
     return wanted
 
 

@@ -12,6 +12,7 @@ from conclave.cluster.model.backup import (
     Period,
     SnapshotList,
     SnapshotRow,
+    UnreadableFile,
     Verification,
 )
 from conclave.tools.terminal.view.event_view import parse_time
@@ -21,14 +22,20 @@ from conclave.wording import counted, format_bytes
 HEADINGS = ("TIME", "CLUSTER", "HISTORY", "REVISION", "KEYS", "SIZE", "FILE")
 ROUNDED_UP = timedelta(milliseconds=999)
 """The second that begins a period has to be in it."""
+UNREADABLE_HEADINGS = ("NEEDED FROM", "TO", "FILE", "REASON")
+UNREADABLE_ROWS_MAX = 50
 PERIOD_HEADINGS = ("FROM", "TO", "CLUSTER", "HISTORY", "REVISIONS", "CHANGES")
 
 
 def list_lines(found: SnapshotList) -> list[str]:
     """The tables of snapshots and periods. The sizes are those of the files."""
     rows, directory = found["snapshots"], printable(found["directory"])
+    unreadable = _unreadable(found["unreadable"], found["directory"])
     if not rows:
-        return [f"no scheduled backups in {directory}"]
+        return [
+            f"no {'readable' if unreadable else 'scheduled'} backups in {directory}",
+            *unreadable,
+        ]
     headings = [*HEADINGS, *(["NOTE"] if any(map(_note, rows)) else [])]
     lines = [f"in {directory}", *columns([headings, *map(_cells, rows)])]
     if kept := sum(bool(each["kept"]) for each in rows):
@@ -38,10 +45,15 @@ def list_lines(found: SnapshotList) -> list[str]:
     if periods := found["periods"]:
         table = columns([PERIOD_HEADINGS, *map(_period_cells, periods)])
         lines += ["", "any moment of these periods can be restored, with --at or --rev:", *table]
+    lines += unreadable
     if verified := found["verified"]:
-        verdict = (
-            counted(len(verified["problems"]), "problem") if verified["problems"] else "intact"
-        )
+        verdict = "intact"
+        if verified["problems"]:
+            verdict = counted(len(verified["problems"]), "problem")
+        elif verified["unreadable"]:
+            verdict = (
+                f"no problem, except for {counted(len(verified['unreadable']), 'unreadable file')}"
+            )
         if verified["encrypted"]:
             verdict += ", by the checksums of the encrypted files"
         lines += ["", f"verified at {_local(verified['time'])}: {verdict}", *_problems(verified)]
@@ -60,7 +72,8 @@ def verification_lines(result: Verification) -> list[str]:
     for each in result["started"]:
         keys = counted(each["keys"], "key")
         lines.append(f"  started a temporary cluster with {keys} from {state_text(each)}")
-    return [*map(printable, lines), *_problems(result)]
+    unreadable = _unreadable(result["unreadable"], result["directory"])
+    return [*map(printable, lines), *_problems(result), *unreadable]
 
 
 def backup_text(state: BackupState) -> str:
@@ -77,6 +90,31 @@ def state_text(state: BackupState) -> str:
 
 def _problems(result: Verification) -> Iterator[str]:
     return (f"  problem: {printable(each['text'])}" for each in result["problems"])
+
+
+def _unreadable(files: list[UnreadableFile], directory: str) -> list[str]:
+    """The newest files, the times that need each, and the next steps."""
+    if not files:
+        return []
+    shown = sorted(files, key=lambda each: each["first_time"] or "")[-UNREADABLE_ROWS_MAX:]
+    rows = [
+        [
+            _local(each["first_time"]),
+            _local(each["last_time"]),
+            printable(each["path"].removeprefix(f"{directory}/")),
+            printable(each["reason"]),
+        ]
+        for each in shown
+    ]
+    lines = [
+        "",
+        f"{counted(len(files), 'file')} cannot be read:",
+        *columns([UNREADABLE_HEADINGS, *rows]),
+    ]
+    if len(files) > len(shown):
+        lines.append(f"and {len(files) - len(shown)} older ones, which --json lists")
+    hints = dict.fromkeys(each["hint"] for each in files)
+    return [*lines, *(f"to read a file, {printable(each)}" for each in hints)]
 
 
 def _cells(row: SnapshotRow) -> list[str]:

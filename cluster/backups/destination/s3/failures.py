@@ -70,7 +70,11 @@ def refusal(response: dict[str, Any], session: Session, action: str, url: str | 
     if status >= 500 or status in (408, 429) or code in ("RequestTimeout", "SlowDown"):
         return DestinationError(errno.EIO, reason, SERVER_HINT)
     number, hint = errno.EACCES if status == 403 else errno.EINVAL, Hint(_fix(code, status, action))
-    return ObjectError(number, reason, hint, url) if url else DestinationError(number, reason, hint)
+    found = (
+        ObjectError(number, reason, hint, url) if url else DestinationError(number, reason, hint)
+    )
+    found.right = action if status == 403 else None
+    return found
 
 
 def _fix(code: str, status: int, action: str) -> str:

@@ -16,6 +16,7 @@ from conclave.cluster.backups.changes.layout import Batch, current, following
 from conclave.cluster.backups.changes.writer import GROWING_BYTES, PARTS_MAX, Piece, Writer
 from conclave.cluster.backups.destination.directory import Directory
 from conclave.cluster.backups.destination.encryption import Identity
+from conclave.cluster.backups.destination.interface import destination_at
 
 RECORDING = "default-4930b6-20270105T120000Z-0a1b2c"
 DEADLINE_S = 30
@@ -189,3 +190,17 @@ def test_age_opens_small_and_merged_files(tmp_path):
 
     assert [len(gzip.decompress(each)) > GROWING_BYTES for each in opened] == [True, False]
     assert recording.revisions() == [2, 3, 4, 5]
+
+
+def test_bucket_that_refuses_deletions_gets_each_change_only_once_more(recording, bucket):
+    bucket.s3.deny("DeleteObject")
+    destination = destination_at(bucket.location)
+    recording.writer = Writer(
+        destination, recording.root, recording.start, 0.0, lambda _: recording.is_open
+    )
+
+    recording.write(10)
+
+    files = (archive := Archive(destination)).changes(RECORDING)
+    assert sum(each.batches for each in files) == 11
+    assert recording.revisions((archive, following(current(files), 1))) == list(range(2, 12))

@@ -2,9 +2,9 @@
 
 import pytest
 
-from conclave.cluster.backups.changes.layout import ChangeFile
+from conclave.cluster.backups.changes.layout import ChangeFile, ms_of
 from conclave.cluster.backups.histories.choice import Asked, Holdings, choose
-from conclave.cluster.backups.histories.history import History, ms_of
+from conclave.cluster.backups.histories.history import History
 from conclave.cluster.backups.histories.periods import periods_of
 from conclave.cluster.backups.label import Backup, Label
 from conclave.cluster.backups.shortfall import Shortfall
