@@ -65,7 +65,7 @@ class _Advisor:
             return self._for_quorum()
         if faults := self._faults_behind(reason):
             return self._ending(faults)
-        if member is not None and member.is_external and code == "out-of-touch":
+        if member is not None and not member.has_node and code == "out-of-touch":
             return self._for_added(member)
         return observing("diagnose" if code in SYMPTOMS else "status", self._now)
 

@@ -101,7 +101,7 @@ def _member(
         voter=health["voter"],
         finding="; ".join(each["text"] for each in reasons),
         unmanaged=facts.unmanaged.get(name, "") if node else "conclave has not started it",
-        is_external=node is None,
+        has_node=node is not None,
     )
     if node is not None:
         member = replace(

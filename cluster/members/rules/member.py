@@ -42,8 +42,8 @@ class Member:
     """Why a start is of no use now; "" = it may be."""
     unmanaged: str = ""
     """Why conclave can neither start nor replace it; "" = it can."""
-    is_external: bool = False
-    """etcdctl has added it to a cluster of conclave, so it has no node."""
+    has_node: bool = True
+    """False if etcdctl has added it to a cluster of conclave."""
     inspection: Inspection | None = None
     """The last one since it has served."""
 
