@@ -8,10 +8,9 @@ from collections.abc import Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from errno import ENOENT
-from io import SEEK_END, BytesIO
+from io import BytesIO
 from itertools import islice
 from pathlib import Path
-from tempfile import TemporaryFile
 from typing import IO, Final
 
 from conclave.cluster.backups.changes.layout import (
@@ -32,7 +31,7 @@ from conclave.cluster.backups.destination.interface import Destination, destinat
 from conclave.cluster.backups.label import SUFFIXES, Backup, SnapshotName, read_backup
 from conclave.cluster.backups.record import damaged_paths, read_record
 from conclave.cluster.backups.snapshots.compression import sha256_of
-from conclave.cluster.directories.space import check_room, stopping_at_reserve
+from conclave.cluster.directories.space import stopping_at_reserve
 from conclave.cluster.model.errors import BadRequest, NotExact
 from conclave.cluster.model.hints import Hint, command, then
 from conclave.cluster.model.location import is_object_url
@@ -193,6 +192,8 @@ class Archive:
         """The checked content of a backup, in a file without a name in a directory."""
         key = identity if backup.file_sha256 else None
         try:
+            if key:
+                key.check(backup.path)
             with self._opened(backup.label.name) as file:
                 snapshot = unpacked(file, backup.path, key, directory)
         except NoKey:
@@ -326,19 +327,11 @@ def unpacked(
     Raises:
         As the methods of `Archive`.
     """
-    if identity is not None:
-        identity.check(name)
-        with TemporaryFile(dir=directory) as plain:
-            if stream.seekable():
-                check_room("a copy of the snapshot", directory, stream.seek(0, SEEK_END))
-                stream.seek(0)
-            identity.decrypt(stream, plain, name)
-            plain.seek(0)
-            return unpacked(plain, name, None, directory)
+    decrypt = identity.decrypt if identity else None
     try:
         with (
             stopping_at_reserve("a copy of the snapshot", directory, COPYING),
-            plain_copy(stream, name, directory) as file,
+            plain_copy(stream, name, directory, decrypt) as file,
         ):
             return SnapshotFile(file, name)
     except NoCopy as error:

@@ -25,10 +25,10 @@ from conclave.cluster.model.backup import (
     SnapshotList,
     SnapshotStatus,
     Verification,
+    check_quorum,
     check_verified,
 )
-from conclave.cluster.model.errors import BadRequest, Degraded
-from conclave.cluster.model.hints import command
+from conclave.cluster.model.errors import BadRequest
 from conclave.cluster.operations.turns import Turns
 from conclave.cluster.operations.worker import Worker
 from conclave.cluster.process import backup_credentials
@@ -76,13 +76,7 @@ class SnapshotCommands:
         if params.from_backups:
             await self._backups.flush(times=params.at is not None)
         save = partial(self._worker.run, jobs.save_snapshot, params)
-        saved = await self._turns.run("snapshot save", save)
-        if not saved["quorum"]:
-            raise Degraded(
-                f"{params.path} was saved without a quorum, so it may lack acknowledged writes",
-                hint=command("health"),
-                data=dict(saved),
-            )
+        check_quorum(saved := await self._turns.run("snapshot save", save))
         return saved
 
     async def _check(self, params: CheckSnapshot) -> SnapshotStatus:

@@ -24,6 +24,7 @@ from conclave.cluster.model.backup import (
     Verification,
 )
 from conclave.cluster.model.errors import ClusterError
+from conclave.cluster.model.location import is_object_url
 from conclave.cluster.operations.access import Access
 
 if TYPE_CHECKING:
@@ -66,11 +67,12 @@ def save_snapshot(access: Access, params: api.SaveSnapshot, cluster: str = "") -
     from conclave.cluster.backups.snapshots.files import export, save, writing
     from conclave.cluster.backups.snapshots.newest import newest
 
-    path = Path(params.path)
+    path = params.path
     if params.from_backups:
+        directory = Path(gettempdir()) if is_object_url(path) else Path(path).parent
         with writing(path, "rerun with a different FILE"):
-            TemporaryFile(dir=path.parent).close()  # so that no error blames the backups
-        state = _state(access, cluster, params.source or LATEST, params, path.parent)
+            TemporaryFile(dir=directory).close()  # so that no error blames the backups
+        state = _state(access, cluster, params.source or LATEST, params, directory)
         return export(state.snapshot, state.facts, state.warnings, path, compress=params.compress)
     with newest(access) as member:
         return save(member, path, compress=params.compress)

@@ -19,27 +19,32 @@ from typing import Final, NamedTuple
 
 from conclave.cluster.backups import catalogue, lineage
 from conclave.cluster.backups.archive import archive_at, of_one_cluster, reading_backups, unpacked
-from conclave.cluster.backups.changes.layout import FOLDER, ms_of
+from conclave.cluster.backups.changes.layout import ms_of
 from conclave.cluster.backups.changes.replay import REPLAYING, Doubt, Replay, Until
 from conclave.cluster.backups.destination.encryption import Identity
 from conclave.cluster.backups.destination.interface import destination_at
 from conclave.cluster.backups.histories.choice import Asked, Holdings, Plan
 from conclave.cluster.backups.histories.history import has_outlasted
 from conclave.cluster.backups.histories.reader import NEAREST_WHOLE, Reader, facts_of
-from conclave.cluster.backups.label import SUFFIXES
 from conclave.cluster.backups.shortfall import known_shortfall
+from conclave.cluster.backups.snapshots.folder import (
+    has_scheduled_backups,
+    only_snapshot,
+    opened_object,
+)
 from conclave.cluster.directories.known_clusters import describe
 from conclave.cluster.directories.space import stopping_at_reserve
 from conclave.cluster.engine.snapshot_input import STATUS_OF_STDIN, check_checksum, opened, reading
 from conclave.cluster.host.refusal import FULL
-from conclave.cluster.methods.data import FromSource, OnState, RestoreSnapshot
+from conclave.cluster.methods.data import CheckSnapshot, FromSource, OnState, RestoreSnapshot
 from conclave.cluster.model.backup import LATEST, BackupState
 from conclave.cluster.model.errors import BadRequest, ClusterError, NotExact
-from conclave.cluster.model.location import is_object_url
+from conclave.cluster.model.location import STDIN, is_object_url, split_url
 from conclave.cluster.model.restored_keys import RevisionAt
+from conclave.cluster.resources import aside
 from conclave.cluster.times.lookup import Nearby, moment_of, revision_document
-from conclave.node.storage.snapshot_copy import AGE
 from conclave.node.storage.snapshot_file import SnapshotFile
+from conclave.node.storage.snapshot_formats import START_BYTES, layer_of
 
 LISTS_MAX: Final = 3
 """The schedule may delete a file between its listing and its reading."""
@@ -49,7 +54,7 @@ class Wanted(NamedTuple):
     """A state, as the user has named it."""
 
     source: str
-    """`LATEST`, a directory with backups, or one snapshot. Paths are absolute, or S3 URLs."""
+    """`LATEST`, a directory with backups, or one snapshot. Paths are absolute, or URLs."""
     at: str | None = None
     revision: int | None = None
     identity: str | None = None
@@ -63,27 +68,33 @@ class Wanted(NamedTuple):
     def of(cls, source: str, params: OnState | FromSource) -> Wanted:
         """The state that the parameters of a command choose in a source."""
         skips = isinstance(params, RestoreSnapshot | FromSource) and params.skip_hash_check
+        skips |= isinstance(params, CheckSnapshot) and params.revision is None  # it only warns
         chosen = params.at, params.revision, params.identity, skips, params.history
         return cls(source, *chosen, keys_only=isinstance(params, FromSource))
 
     @property
     def is_file(self) -> bool:
-        """Whether the source is one snapshot. May raise `BadRequest` for S3."""
-        return self.source != LATEST and _is_file(self.source)
+        """Whether the source is one snapshot, or a directory in which another tool may have put
+        one. May raise `BadRequest`."""
+        if self.source == LATEST:
+            return False
+        with reading_backups(self.source):
+            return _is_file(self.source) or not has_scheduled_backups(destination_at(self.source))
 
     @property
     def needs_building(self) -> bool:
-        """False for a file that can be read as it is, and for stores that were set aside."""
+        """False for a file that can be read without a key, and for stores that were set aside."""
         is_chosen = (self.at, self.revision, self.history) != (None, None, None)
         if self.source == LATEST or is_object_url(self.source) or is_chosen:
             return True
         with suppress(OSError):
             if os.path.isdir(self.source):
-                return any(e == FOLDER or e.endswith(SUFFIXES) for e in os.listdir(self.source))
-            if os.path.isfile(self.source):
+                return not aside.has_stores(Path(self.source))
+            if os.path.isfile(self.source) and self.source != STDIN:
                 with open(self.source, "rb") as file:
-                    return file.read(len(AGE)) == AGE
-        return False
+                    layer = layer_of(file.read(START_BYTES))
+                return layer == "age" or bool(layer and self.identity)
+        return self.identity is not None
 
 
 class State(NamedTuple):
@@ -205,34 +216,32 @@ def fetching(location: str, directory: Path) -> Iterator[None]:
 def _is_file(source: str) -> bool:
     if not is_object_url(source):
         return not os.path.isdir(source)
-    folder, _, name = source.rpartition("/")
-    with reading_backups(source), suppress(FileNotFoundError):
-        if name and is_object_url(folder):
-            with destination_at(folder).opened(name) as file:
-                return bool(
-                    file.seek(0, os.SEEK_END)
-                )  # some programs make empty objects for folders
+    with suppress(FileNotFoundError):
+        if split_url(source).prefix:
+            with opened_object(source) as file:  # some programs make empty objects for folders
+                return bool(file.seek(0, os.SEEK_END))
     return False
 
 
 def _of_file(wanted: Wanted, directory: Path) -> State:
     """One snapshot, or an earlier revision of its history."""
-    path = wanted.source
+    path, identity = wanted.source, Identity(wanted.identity)
+    with fetching(path, directory), reading(None, STATUS_OF_STDIN):
+        if not _is_file(path):
+            path = only_snapshot(destination_at(path), identity, directory)
     if wanted.at:
         raise BadRequest(
             f"{path} is a single snapshot, which has no times of its revisions",
             hint="omit --at, or name the directory of the backups, or latest",
         )
-    folder, _, name = path.rpartition("/")
+    is_url = is_object_url(path)
     with (
-        fetching(path, directory) if is_object_url(path) else nullcontext(),
-        reading(Path(path), STATUS_OF_STDIN),
-        destination_at(folder).opened(name) if is_object_url(path) else opened(Path(path)) as file,
+        fetching(path, directory) if is_url else nullcontext(),
+        reading(None if is_url else Path(path), STATUS_OF_STDIN),
+        opened_object(path) if is_url else opened(Path(path)) as file,
     ):
-        is_encrypted = file.peek(len(AGE)).startswith(AGE)  # type: ignore[attr-defined]
-        snapshot = unpacked(
-            file, path, Identity(wanted.identity) if is_encrypted else None, directory
-        )
+        with fetching(path, directory):
+            snapshot = unpacked(file, path, identity, directory)
         warnings = check_checksum(snapshot, skip=wanted.skip_hash_check)
         oldest, newest = lineage.compacted(snapshot) or 1, snapshot.revision()
         if not oldest <= (revision := wanted.revision or newest) <= newest:

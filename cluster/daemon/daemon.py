@@ -19,7 +19,6 @@ import signal
 from contextlib import AbstractContextManager
 from dataclasses import replace
 from pathlib import Path
-from shlex import quote
 from typing import TYPE_CHECKING
 
 from conclave.cluster.daemon.core import Setup
@@ -33,9 +32,8 @@ from conclave.cluster.host.refusal import unusable
 from conclave.cluster.management.boundary import Boundary
 from conclave.cluster.management.program import NODE, Program
 from conclave.cluster.members.changes.change import Changes
-from conclave.cluster.model.errors import BadRequest, ClusterError, Stopping
-from conclave.cluster.model.hints import command
-from conclave.cluster.model.location import is_object_url
+from conclave.cluster.model.errors import ClusterError, Stopping
+from conclave.cluster.model.hints import Hint, again, command
 from conclave.cluster.model.names import node_number
 from conclave.cluster.process.zygote import Zygote, become_subreaper
 from conclave.cluster.resources.ports import choose, reserve
@@ -51,7 +49,6 @@ from conclave.cluster.settings.config import (
 from conclave.cluster.settings.reach import Reach
 from conclave.cluster.settings.tls import Credentials, prepare
 from conclave.cluster.stores import intent
-from conclave.node.errors import ConfigError
 from conclave.progress import Step, listening, throttled
 
 if TYPE_CHECKING:
@@ -212,22 +209,12 @@ def _seed_digest(config: ClusterConfig) -> str:
         BadRequest: the file is not a valid snapshot.
         DiskLow: it is compressed, and $TMPDIR has no room to unpack it.
     """
-    from conclave.cluster.engine.snapshot_input import check_checksum, open_regular
-    from conclave.node.storage.snapshot_copy import Compressed, Encrypted, NoCopy
+    from conclave.cluster.engine.snapshot_input import check_checksum, open_regular, reading
+    from conclave.cluster.stores.restore import seed_of
 
-    path = config.seed_path
-    if is_object_url(path) or os.path.isdir(path):
+    if os.path.isdir(path := Path(config.seed_path)) or seed_of(config).needs_building:
         return ""
-    try:
-        snapshot = open_regular(Path(path))
-    except Compressed as error:
-        hint = f"{error.program} -dk {quote(path)}, then use the file without its extension"
-        raise BadRequest(str(error), hint=hint) from error
-    except Encrypted:
-        return ""
-    except NoCopy as error:
-        raise BadRequest(str(error), hint="export TMPDIR=DIR") from error
-    except ConfigError as error:
-        raise BadRequest(str(error), hint="use another backup") from error
+    with reading(path, Hint("cat > FILE  # then ", again(from_snapshot="FILE"))):
+        snapshot = open_regular(path)
     check_checksum(snapshot, skip=config.skip_hash_check)
     return snapshot.digest

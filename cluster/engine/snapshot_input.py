@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import sys
 import tempfile
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager
@@ -15,9 +16,11 @@ from conclave.cluster.methods.data import RestoreSnapshot
 from conclave.cluster.model.backup import SnapshotFacts, SnapshotStatus
 from conclave.cluster.model.errors import BadRequest
 from conclave.cluster.model.hints import Hint, command
+from conclave.cluster.model.location import STDIN
 from conclave.node.errors import ConfigError
-from conclave.node.storage.snapshot_copy import COPYING, Compressed, Encrypted, NoCopy
+from conclave.node.storage.snapshot_copy import COPYING
 from conclave.node.storage.snapshot_file import SnapshotFile, Summary
+from conclave.node.storage.snapshot_formats import SNAPSHOT_HINT, OtherLayer, Unusable, unreadable
 from conclave.transport.readable import readable
 
 WRITER_S: Final = 3.0
@@ -25,7 +28,6 @@ WRITER_S: Final = 3.0
 NO_CHECKSUM: Final = (
     "the file has no checksum, like a copy of etcd's database, so its values cannot be verified"
 )
-IDENTITY_HINT: Final = "add --identity FILE, with the private key that age-keygen has written"
 STATUS_OF_STDIN: Final = command("snapshot.status", "-")
 
 
@@ -145,14 +147,17 @@ def opened(file: Path | IO[bytes]) -> Iterator[IO[bytes]]:
         if not isinstance(file, Path):
             yield file
             return
+        if str(file) == STDIN and file.is_socket():  # it cannot be opened
+            yield sys.stdin.buffer
+            return
         if file.exists() and not (file.is_file() or file.is_fifo()):
-            raise ConfigError(f"{file} is not a regular file")
+            raise Unusable(f"{file} is not a regular file", SNAPSHOT_HINT)
         with open(os.open(file, os.O_RDONLY | os.O_NONBLOCK), "rb") as stream:
             readable(stream.fileno(), timeout_s=WRITER_S)  # a pipe without a writer is empty
             os.set_blocking(stream.fileno(), True)
             yield stream
     except OSError as error:
-        raise ConfigError(f"cannot read {name_of(file)}: {error.strerror}") from error
+        raise unreadable(name_of(file), error) from error
 
 
 def restore_from_stdin(params: RestoreSnapshot) -> Hint:
@@ -171,18 +176,16 @@ def restore_from_stdin(params: RestoreSnapshot) -> Hint:
 
 
 @contextmanager
-def reading(file: Input, from_stdin: Hint) -> Iterator[None]:
+def reading(file: Input | None, from_stdin: Hint) -> Iterator[None]:
     """Explain why a block cannot read a snapshot. `from_stdin` is the user's command for a pipe."""
     try:
         yield
-    except Compressed as error:
+    except OtherLayer as error:
         shown = quote(str(file)) if isinstance(file, Path) else "FILE"
-        pipeline = Hint(f"{error.program} -dc {shown} | ", from_stdin)
+        pipeline = Hint(f"{error.command} {shown} | ", from_stdin)
         raise BadRequest(str(error), hint=pipeline) from error
-    except Encrypted as error:
-        raise BadRequest(str(error), hint=f"name the file, and {IDENTITY_HINT}") from error
-    except NoCopy as error:
-        raise BadRequest(str(error), hint="export TMPDIR=DIR") from error
+    except Unusable as error:
+        raise BadRequest(str(error), hint=error.hint) from error
     except ConfigError as error:
         hint = "use another copy of this backup, or an earlier backup"
         raise BadRequest(str(error), hint=hint) from error

@@ -4,7 +4,7 @@
          └──────────────────────────────────────────────────► jobs      there is no supervisor
 
 Without a supervisor, `stopped` runs the job of a recovery or a restore. For `--endpoints`,
-and for a snapshot file that needs the caller's rights, the caller runs a function of `jobs` itself.
+and for a file or a URL that needs the caller's rights, the caller runs a function of `jobs` itself.
 `compact` and the alarms always need a supervisor, so they are plain calls of `ClusterClient`.
 """
 
@@ -23,13 +23,25 @@ from msgspec.structs import replace
 
 from conclave.cluster.client.client import ClusterClient
 from conclave.cluster.methods.data import (
+    CheckSnapshot,
     FindRevision,
     FromSource,
+    ListSnapshots,
     ReadKeys,
     RestoreKeys,
     RestoreSnapshot,
+    SaveSnapshot,
+    VerifySnapshots,
 )
-from conclave.cluster.model.backup import RestoredSnapshot
+from conclave.cluster.model.backup import (
+    RestoredSnapshot,
+    SavedSnapshot,
+    SnapshotList,
+    SnapshotStatus,
+    Verification,
+    check_quorum,
+    check_verified,
+)
 from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.model.errors import (
     ClusterError,
@@ -41,6 +53,7 @@ from conclave.cluster.model.errors import (
     Unreachable,
 )
 from conclave.cluster.model.hints import Hint, again, command, then
+from conclave.cluster.model.location import is_object_url
 from conclave.cluster.model.recovery import Recovery
 from conclave.cluster.model.restored_keys import RestoredKeys
 from conclave.cluster.operations.access import Access
@@ -101,7 +114,8 @@ class Operations:
             built, state = self._state(cluster, partial(build, wanted))
             done = self._restore(cluster, _of_copy(params, built, state.facts["path"]), began_s)
             # The job has seen only a file. This process knows which state of the backups it is.
-            return {**done, "backup": state.facts, "warnings": [*state.warnings, *done["warnings"]]}
+            once = list(dict.fromkeys([*state.warnings, *done["warnings"]]))
+            return {**done, "backup": state.facts, "warnings": once}
         if copy := self._copy_for(cluster, stream or params.path, from_stdin):
             name = "stdin" if stream else params.path
             return self._restore(cluster, _of_copy(params, copy, name), began_s)
@@ -178,15 +192,68 @@ class Operations:
         from conclave.cluster.client.etcd_access import cluster_errors
         from conclave.cluster.keys.reading import range_of
 
-        request, access = range_of(params), Access()
-        if params.snapshot is None:
-            token, login = self._client.credentials()
-            access = Access(self._client.status(), token=token, cluster_login=login)
+        request = range_of(params)
+        access = self._access() if params.snapshot is None else Access()
         with cluster_errors("get"):
             past = self.read_keys(access, params, request)
         for text in past.warnings:
             warnings.warn(text, RuntimeWarning, stacklevel=3)
         return {each.key: each.value for each in past.response.kvs}
+
+    def save_snapshot(self, params: SaveSnapshot) -> SavedSnapshot:
+        """Save a snapshot, or a state from the scheduled backups."""
+        if not (is_object_url(params.path) or self._needs_caller(params.source)):
+            return self._client.send(params)
+        from conclave.cluster.backups import jobs
+        from conclave.cluster.client.etcd_access import cluster_errors
+
+        if params.from_backups:
+            self.flush_changes(times=params.at is not None)
+        with cluster_errors("save a snapshot"):
+            check_quorum(saved := jobs.save_snapshot(self._access(), params))
+        return saved
+
+    def check_snapshot(self, params: CheckSnapshot) -> SnapshotStatus:
+        """Check a snapshot, or a state from the scheduled backups."""
+        if not self._needs_caller(params.path):
+            return self._client.send(params)
+        from conclave.cluster.backups import jobs
+
+        return jobs.check_snapshot(Access(), params, None, self._client.name)
+
+    def list_snapshots(self, params: ListSnapshots) -> SnapshotList:
+        """List scheduled backups."""
+        if not self._needs_caller(params.directory):
+            return self._client.send(params)
+        from conclave.cluster.backups.catalogue import listing
+
+        return listing(self._client.name, params.directory)
+
+    def verify_snapshots(self, params: VerifySnapshots) -> Verification:
+        """Verify scheduled backups."""
+        if not self._needs_caller(params.directory):
+            return self._client.send(params)
+        from tempfile import TemporaryDirectory
+
+        from conclave.cluster.backups import jobs
+
+        with TemporaryDirectory() as scratch:
+            result = jobs.verify_backups(Access(), params, Path(scratch), self._client.name)
+        check_verified(result)
+        return result
+
+    def _needs_caller(self, source: str | None) -> bool:
+        """Whether a source is a pipe, or a URL outside of the cluster's own destination, for which
+        the supervisor has no credentials."""
+        if not is_object_url(source):
+            return source is not None and _is_private(source)
+        own = self._client.status().get("backups")
+        return not (own and f"{source}/".startswith(f"{own['directory']}/"))
+
+    def _access(self) -> Access:
+        """With the supervisor's rights."""
+        token, login = self._client.credentials()
+        return Access(self._client.status(), token=token, cluster_login=login)
 
     def flush_changes(self, *, times: bool = False) -> None:
         """Have the recorded changes saved, before this process reads the backups. `times` is as in
@@ -247,7 +314,7 @@ class Operations:
 
     def _can_read(self, path: str) -> bool:
         """Whether the supervisor reads the same under an absolute path as this process."""
-        if path.startswith(("/dev/", "/proc/")) or path != _printable(path) or Path(path).is_fifo():
+        if _is_private(path) or path != _printable(path):
             return False
         with self._client.supervisor_process() as supervisor, suppress(OSError):
             process = f"/proc/{supervisor.pid}"  # 0 = it is in another container
@@ -333,6 +400,13 @@ def _copy_of_file(data: Path, file: Path | IO[bytes], from_stdin: Hint) -> Itera
                 raise disk_refusal(error.error, paths) from error
         give_to_owner(paths, copy)
         yield copy
+
+
+def _is_private(path: str) -> bool:
+    """Whether another process would not read the same there."""
+    with suppress(OSError):
+        return path.startswith(("/dev/", "/proc/")) or Path(path).is_fifo()
+    return False
 
 
 def _data_of(cluster: StatusDocument | Stopped) -> Path:

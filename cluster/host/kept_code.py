@@ -30,6 +30,7 @@ from types import CodeType, ModuleType
 PACKAGES = (
     "_cffi_backend",
     "_multiprocess",
+    "backports.zstd",
     "bcrypt",
     "botocore",
     "cbor2",
@@ -142,7 +143,7 @@ class KeptCode:
                     else ExtensionFileLoader(module, self._extension(name))
                 )
                 return spec_from_file_location(module, loader.path, loader=loader)
-        if module in ("google", "google._upb"):  # namespace packages, which have no file
+        if module in ("backports", "google", "google._upb"):  # namespace packages have no file
             return PathFinder.find_spec(module, path) or ModuleSpec(module, None, is_package=True)
         return None
 

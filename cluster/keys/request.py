@@ -7,6 +7,7 @@ import msgspec
 from conclave.cluster.kubernetes.layout import DEFAULT_PREFIX, NAMESPACES, Layout
 from conclave.cluster.methods.data import RestoreKeys
 from conclave.cluster.model.hints import Hint, OptionValue, command
+from conclave.cluster.settings.age_keys import identity_in_hint
 from conclave.node.machine.interval import prefix_range
 
 Connection = tuple[tuple[str, str], ...]
@@ -76,7 +77,8 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
             options["history"] = own.history or None
         options["delete_extras"] = own.delete_extras
         if own.snapshot:
-            options |= {"identity": own.identity or None, "skip_hash_check": own.skip_hash_check}
+            options["identity"] = identity_in_hint(own.identity)
+            options["skip_hash_check"] = own.skip_hash_check
         return own._key_command("kv.restore", **options, dry_run=dry_run)
 
     def for_namespace(self, name: str, layout: Layout) -> Hint:

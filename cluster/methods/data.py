@@ -39,6 +39,7 @@ from conclave.cluster.model.document import (
     Alarm,
 )
 from conclave.cluster.model.errors import BadRequest
+from conclave.cluster.model.hints import quoted
 from conclave.cluster.model.location import check_spelling, is_object_url
 from conclave.cluster.model.recovery import Bump, Recovery, Replaced
 from conclave.cluster.model.restored_keys import PastKeys, RestoredKeys, RevisionAt, as_bytes
@@ -84,7 +85,8 @@ def _check_absolute(params: Params, *names: str) -> None:
     for name in names:
         path = getattr(params, name)
         if path is not None and (not path.startswith("/") or "\0" in path):
-            raise ValueError(f"{name!r} must be an absolute path, not {path!r}")
+            shown = "" if name == "identity" else f", not {path!r}"  # it may be the key itself
+            raise ValueError(f"{name!r} must be an absolute path{shown}")
 
 
 def _check_location(params: Params, name: str, *, accepts_latest: bool = True) -> None:
@@ -101,15 +103,19 @@ class SaveSnapshot(OnState, Method[SavedSnapshot], frozen=True, kw_only=True):
     on if the client disconnects."""
 
     path: str
-    """An absolute path, as the supervisor sees it."""
+    """An absolute path as the supervisor sees it, or the URL of an object."""
     compress: bool = False
     """Compress the file with gzip."""
     source: str | None = None
     """`latest`, or the absolute path or S3 URL of a directory with backups, or of one of them."""
 
     def __post_init__(self) -> None:
-        _check_absolute(self, "path", "identity")
+        _check_absolute(self, "identity")
+        _check_location(self, "path", accepts_latest=False)
         _check_location(self, "source")
+        if is_object_url(self.path) and (self.path.endswith("/") or self.path.count("/") < 3):
+            example = f"{self.path.rstrip('/')}/snapshot.db"
+            raise BadRequest("the URL has no name of a file", hint=f"add one: {quoted(example)}")
         if self.path.endswith("/"):
             raise ValueError(f"'path' must name a file, not the directory {self.path!r}")
 

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import re
 from typing import Final, NotRequired, TypedDict
 
-from conclave.cluster.model.errors import Conflict, PartlyDone
+from conclave.cluster.model.errors import Conflict, Degraded, PartlyDone
 from conclave.cluster.model.hints import Hint, command, then
 from conclave.cluster.model.recovery import Replaced
 from conclave.wording import counted
@@ -14,8 +15,9 @@ LATEST: Final = "latest"
 
 
 def recipients_in(text: str) -> list[str]:
-    """The public keys in the value of `--backup-encrypt-to`."""
-    return text.replace(",", " ").split()
+    """The public keys in the value of `--backup-encrypt-to`. An SSH key loses its comment."""
+    bare = re.sub(r"(ssh-\S+) +(AAAA[^\s,]*)( +(?!age1|ssh-)[^\s,]+)*", r"\1 \2", text)
+    return re.findall(r"ssh-\S+ AAAA[^\s,]*|[^\s,]+", bare)
 
 
 class SnapshotFacts(TypedDict):
@@ -74,6 +76,16 @@ class SavedSnapshot(SnapshotFacts):
     """The member that has sent the snapshot; "" = it is from a `backup`."""
     quorum: bool
     """A quorum has confirmed that it has every acknowledged write."""
+
+
+def check_quorum(saved: SavedSnapshot) -> None:
+    """Raise `Degraded` if a snapshot may lack writes. Its data is the result."""
+    if not saved["quorum"]:
+        raise Degraded(
+            f"{saved['path']} was saved without a quorum, so it may lack acknowledged writes",
+            hint=command("health"),
+            data=dict(saved),
+        )
 
 
 class SnapshotStatus(SnapshotFacts):

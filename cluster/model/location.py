@@ -38,6 +38,7 @@ STORES: Final = {
     ),
 }
 """The supported ones, by the scheme of their URLs."""
+STDIN: Final = "/dev/stdin"
 ALIASES: Final = {
     **dict.fromkeys(("s3a", "s3n"), "s3"),
     "gcs": "gs",

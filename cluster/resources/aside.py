@@ -103,6 +103,11 @@ def node_folders(place: Path) -> list[Path]:
     return sorted(path for path in place.iterdir() if NODE_NAME.fullmatch(path.name)) or [place]
 
 
+def has_stores(place: Path) -> bool:
+    """Whether a directory is that of a node or of a cluster, or was set aside."""
+    return any((each / name).is_dir() for each in node_folders(place) for name in ("db", RESCUED))
+
+
 def sizes(paths: ClusterPaths) -> dict[Path, int]:
     """Each directory that was set aside, with its size in bytes."""
     places = sorted(paths.aside.glob("*/")) if os.path.exists(paths.config) else []

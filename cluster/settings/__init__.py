@@ -3,6 +3,7 @@
 config, engine_defaults          `ClusterConfig`, the identity and the paths; defaults by engine
 limits, backups, metrics_listen  the checks of these settings
 bucket_variables                 the environment variables for an object store
+age_keys                         the public and private keys of encrypted backups
 live_change                      how each setting can change while the cluster runs
 reach, audience                  the addresses for clients, and the clients that are admitted
 tls, certificate                 the TLS settings, and generated certificates

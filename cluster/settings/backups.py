@@ -9,7 +9,6 @@ from pathlib import Path
 from types import ModuleType
 from typing import Final
 
-from conclave.cluster.model.backup import recipients_in
 from conclave.cluster.model.errors import BadRequest
 from conclave.cluster.model.location import STORES, check_spelling, is_object_url, split_url
 
@@ -94,21 +93,6 @@ def _require_extra(what: str, package: str, extra: str) -> None:
     if find_spec(package) is None:
         hint = f"install conclave with the extra {extra}: pip install '.[{extra}]'"
         raise BadRequest(f"{what} requires the package {package}", hint=hint)
-
-
-def check_recipients(text: str) -> None:
-    """The message does not repeat the value, which may be a private key."""
-    for each in recipients_in(text):
-        pyrage = age_library()
-        try:
-            pyrage.x25519.Recipient.from_str(each)
-        except pyrage.RecipientError:
-            raise BadRequest(
-                "--backup-encrypt-to requires a public key of age, which begins with age1",
-                hint="age-keygen -y KEY_FILE prints it; keep that file on another machine",
-            ) from None
-    if text and not recipients_in(text):
-        raise BadRequest("--backup-encrypt-to has no key", hint="for no encryption, use none")
 
 
 def check_outside(directory: str, data: Path) -> None:

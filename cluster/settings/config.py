@@ -160,7 +160,7 @@ class ClusterConfig(ClusterLimits):
     seed_history: str | None = None
     """The ID of one history in those backups."""
     seed_identity: str = ""
-    """The file with the private key, if that snapshot is encrypted."""
+    """The file or the pipe with the private key, if that snapshot is encrypted."""
     keep_revisions: bool = False
     """Keep that snapshot's revisions and history, instead of a jump past all earlier revisions."""
     skip_hash_check: bool = False
@@ -185,7 +185,7 @@ class ClusterConfig(ClusterLimits):
     backup_lag_ms: int = 0
     """How long a write may stay unsaved; 0 = 1 s for a directory, and 10 s for S3."""
     backup_encrypt_to: str = ""
-    """Public keys of age, separated by commas; "" = the backups are not encrypted."""
+    """Public keys of age or SSH, separated by commas; "" = the backups are not encrypted."""
     metrics_listen: str = ""
     """PORT on loopback, or HOST:PORT, at which the supervisor serves /metrics and /health."""
 
@@ -578,7 +578,9 @@ def check_new_backups(wanted: ClusterConfig, stored: ClusterConfig | None) -> No
         BadRequest: backups cannot be written with them.
     """
     if wanted.backup_encrypt_to != (stored.backup_encrypt_to if stored else ""):
-        backups.check_recipients(wanted.backup_encrypt_to)
+        from conclave.cluster.settings.age_keys import public_keys  # few clusters need it
+
+        public_keys(wanted.backup_encrypt_to)
     if wanted.backup_to and wanted.backup_to != (stored.backup_to if stored else ""):
         backups.check_writable(wanted.backup_to, paths_of(wanted).data)
 

@@ -14,7 +14,8 @@ quota             the limit on the size of this member's state (--quota-backend-
 restore           starts a cluster from an etcd snapshot file
 salvage           reads a member's database without its cluster, and applies the rest of its log
 size              the size of a member's database
-snapshot_copy     copies a snapshot from a stream, gzip or ZIP to a temporary file
+snapshot_copy     copies a snapshot out of a stream, an archive or other layers
+snapshot_formats  tells what a file is, and why it is not a snapshot
 snapshot_file     reads, checks and rewrites etcd snapshot files
 snapshots         sends the whole applied state to followers that are too far behind
 spool             a temporary file on the data disk

@@ -2,7 +2,8 @@
 
 A snapshot is a bbolt database, followed by its SHA-256. A copy of a stopped etcd's database has no
 checksum, and is accepted too. A database consists of whole pages, so the size tells the two apart.
-Any other size means that the file was cut or extended. Both kinds may be in a gzip or ZIP file.
+Any other size means that the file was cut or extended. Both kinds may be inside the layers
+that `snapshot_copy` unwraps.
 
 Source: etcd etcdutl/snapshot/v3_snapshot.go (hasChecksum, modifyLatestRevision).
 """
@@ -29,7 +30,15 @@ from conclave.node.machine.versions import (
     ending_at,
     main_at,
 )
-from conclave.node.storage.snapshot_copy import MAGIC_BYTES, PIECE_BYTES, is_packed, plain_copy
+from conclave.node.storage.snapshot_copy import PIECE_BYTES, plain_copy
+from conclave.node.storage.snapshot_formats import (
+    SNAPSHOT_HINT,
+    START_BYTES,
+    NotSnapshot,
+    Unusable,
+    is_database,
+    unreadable,
+)
 from conclave.store.bolt import BoltReader, BoltWriter
 from conclave.store.bolt.page import PAGE_BYTES_MIN
 from conclave.store.errors import Damaged
@@ -146,7 +155,7 @@ class SnapshotFile:
         """Open a regular file. To open a pipe could block. `name` replaces the path in messages."""
         with _reading(str(path)):
             if not S_ISREG(path.stat().st_mode):
-                raise ConfigError(f"{path} is not a regular file")
+                raise Unusable(f"{path} is not a regular file", SNAPSHOT_HINT)
             with open(path, "rb") as file:
                 return cls(file, name or str(path), summarize=summarize)
 
@@ -294,7 +303,7 @@ def _database_in(content: memoryview, name: str) -> BoltReader:
     try:
         database = BoltReader(content)
         if b"key" not in database.buckets():
-            raise ConfigError(f"{name} is not an etcd snapshot")
+            raise NotSnapshot(name, "it is the bbolt database of another program")
     except Damaged as damage:
         raise ConfigError(f"{name} is not an etcd snapshot: {damage.what}") from damage
     return database
@@ -316,18 +325,15 @@ def _padded_checksum_at(content: memoryview) -> int:
 def _map(file: IO[bytes], name: str, directory: Path | None) -> memoryview:
     """Map the content of a file into memory, without compression."""
     file.seek(0)
-    if not is_packed(file.read(MAGIC_BYTES), name):
-        return _map_plain(file, name)
+    if is_database(file.read(START_BYTES)):
+        return _map_plain(file)
     file.seek(0)
     with plain_copy(file, name, directory) as plain:
-        return _map_plain(plain, name)
+        return _map_plain(plain)
 
 
-def _map_plain(file: IO[bytes], name: str) -> memoryview:
-    try:
-        return memoryview(mmap.mmap(file.fileno(), 0, prot=mmap.PROT_READ))
-    except ValueError:
-        raise ConfigError(f"{name} is empty") from None
+def _map_plain(file: IO[bytes]) -> memoryview:
+    return memoryview(mmap.mmap(file.fileno(), 0, prot=mmap.PROT_READ))
 
 
 @contextmanager
@@ -335,4 +341,4 @@ def _reading(name: str) -> Iterator[None]:
     try:
         yield
     except OSError as error:
-        raise ConfigError(f"cannot read {name}: {error}") from error
+        raise unreadable(name, error) from error

@@ -32,13 +32,23 @@ from conclave.cluster.client.stored import usual_size
 from conclave.cluster.entry.operations import Operations, flush_changes_into
 from conclave.cluster.entry.rights import try_backups
 from conclave.cluster.host.log_file import last_lines
-from conclave.cluster.methods.data import ReadKeys, RestoreKeys, RestoreSnapshot, key_params
+from conclave.cluster.methods.data import (
+    CheckSnapshot,
+    ListSnapshots,
+    ReadKeys,
+    RestoreKeys,
+    RestoreSnapshot,
+    SaveSnapshot,
+    VerifySnapshots,
+    key_params,
+)
 from conclave.cluster.methods.method import parse_params
 from conclave.cluster.model.backup import (
     LATEST,
     Period,
     RestoredSnapshot,
     SavedSnapshot,
+    SnapshotList,
     SnapshotRow,
     SnapshotStatus,
     Verification,
@@ -66,6 +76,7 @@ from conclave.cluster.model.reconfigured import Reconfigured
 from conclave.cluster.model.recovery import Recovery
 from conclave.cluster.model.repair import AutoRepairDocument, RepairDocument
 from conclave.cluster.model.restored_keys import RestoredKeys
+from conclave.cluster.settings.age_keys import identity_file
 from conclave.cluster.settings.backups import absolute_location
 from conclave.cluster.settings.engine_defaults import default_config
 from conclave.cluster.settings.variables import program_variables
@@ -534,6 +545,7 @@ class Cluster(Nodes):
 
         Returns its `revision`, `keys`, `sha256` and `warnings`. A previous file that it does not
         supersede is kept under another name. With `compress`, the file has gzip's format.
+        `path` may be a URL such as `s3://BUCKET/NAME`, for which this process has the credentials.
 
         With `source`, `at`, `revision` or `history`, it has a state from the scheduled backups,
         which they name as for `restore_snapshot`.
@@ -541,20 +553,26 @@ class Cluster(Nodes):
         Raises:
             Degraded: there is no quorum. The file is written, and `data` has the result.
         """
-        return self.client.snapshot_save(
-            _absolute(path),
-            compress=compress,
-            source=_backup(source) if source else None,
+        given = {
+            "path": _location(path),
+            "compress": compress,
+            "source": _backup(source) if source else None,
             **_state(at, revision, history, identity),
-        )
+        }
+        params = parse_params("snapshot.save", given, SaveSnapshot)
+        return Operations(self.client).save_snapshot(params)
 
     def snapshots(self, directory: str | os.PathLike[str] | None = None) -> list[SnapshotRow]:
         """The scheduled backups, as `conclave snapshot ls`. The newest is last."""
-        return self.client.snapshot_list(_directory(directory))["snapshots"]
+        return self._listed(directory)["snapshots"]
 
     def backup_periods(self, directory: str | os.PathLike[str] | None = None) -> list[Period]:
         """The periods of which each revision can be restored, as `conclave snapshot ls`."""
-        return self.client.snapshot_list(_directory(directory))["periods"]
+        return self._listed(directory)["periods"]
+
+    def _listed(self, directory: str | os.PathLike[str] | None) -> SnapshotList:
+        params = parse_params("snapshot.list", {"directory": _directory(directory)}, ListSnapshots)
+        return Operations(self.client).list_snapshots(params)
 
     def verify_snapshots(
         self,
@@ -567,8 +585,9 @@ class Cluster(Nodes):
         Raises:
             PartlyDone: a file is damaged or missing. `data` has the result, with its `problems`.
         """
-        key = _absolute(identity) if identity else None
-        return self.client.snapshot_verify(_directory(directory), key)
+        given = {"directory": _directory(directory), "identity": _identity(identity)}
+        params = parse_params("snapshot.verify", given, VerifySnapshots)
+        return Operations(self.client).verify_snapshots(params)
 
     def snapshot_status(
         self,
@@ -586,7 +605,9 @@ class Cluster(Nodes):
         Raises:
             BadRequest: it is damaged, or not a snapshot.
         """
-        return self.client.snapshot_status(_backup(path), **_state(at, revision, history, identity))
+        given = {"path": _backup(path), **_state(at, revision, history, identity)}
+        params = parse_params("snapshot.status", given, CheckSnapshot)
+        return Operations(self.client).check_snapshot(params)
 
     def restore_snapshot(
         self,
@@ -612,7 +633,7 @@ class Cluster(Nodes):
             at: the state at this time, such as `"10m"` for ten minutes ago, instead of the newest.
             revision: the state at this revision.
             history: the ID of one history in the backups, as `backup_periods` has it.
-            identity: the file with the private key, for encrypted backups.
+            identity: the file or the pipe with the private key, for encrypted backups.
             bump_revision: the revision jumps ahead by at least this number, so that watchers list
                 again. `True` passes every revision that clients may have seen.
             keep_revisions: keep the snapshot's revisions and history instead.
@@ -688,7 +709,7 @@ class Cluster(Nodes):
             snapshot: as they are in a source of `restore_snapshot`. Without it, the scheduled
                 backups are read if the history is compacted.
             history: the ID of one history in `snapshot`, which is then `"latest"` by default.
-            identity: the file with the private key, for encrypted backups.
+            identity: the file or the pipe with the private key, for encrypted backups.
             until: keep the keys that have changed after this revision.
             delete_extras: delete the keys that were created since.
             skip_hash_check: accept a `snapshot` without a checksum.
@@ -902,6 +923,8 @@ def _start(
         settings.setdefault("unsafe_no_fsync", True)
     if isinstance(settings.get("seed_at"), str):
         settings["seed_at"] = pinned(settings["seed_at"])
+    if isinstance(key := settings.get("seed_identity"), str | os.PathLike) and key:
+        settings["seed_identity"] = _identity(key)
     engine, leader_loss = settings.get("engine", "conclave"), settings.get("leader_loss")
     usual = default_config(name, engine, leader_loss)
     if nodes is None:
@@ -931,6 +954,10 @@ def _location(path: str | os.PathLike[str]) -> str:
     return location if is_object_url(location) else _absolute(path)
 
 
+def _identity(path: str | os.PathLike[str] | None) -> str | None:
+    return _absolute(identity_file(path)) if path else None
+
+
 def _directory(path: str | os.PathLike[str] | None) -> str | None:
     return None if path is None else _location(path)
 
@@ -942,12 +969,11 @@ def _state(
     identity: str | os.PathLike[str] | None,
 ) -> dict[str, Any]:
     """The parameters that were given. The supervisor may be in another time zone."""
-    key = _absolute(identity) if identity else None
     given = {
         "at": with_zone(at) if isinstance(at, str) else at,
         "revision": revision,
         "history": history,
-        "identity": key,
+        "identity": _identity(identity),
     }
     return {name: value for name, value in given.items() if value is not None}
 

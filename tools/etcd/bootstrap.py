@@ -136,12 +136,12 @@ def node_config(settings: Settings, data_dir: DataDirectory, record: Record) -> 
 
 def _digest_of(snapshot: Path) -> str:
     from conclave.node.storage.restore import open_seed
-    from conclave.node.storage.snapshot_copy import NoCopy
+    from conclave.node.storage.snapshot_formats import Unusable
 
     try:
         file = open_seed(snapshot)
-    except NoCopy as error:
-        raise Refused(str(error), "export TMPDIR=DIR") from error
+    except Unusable as error:
+        raise Refused(str(error), error.hint) from error
     except ConfigError as error:
         raise Refused(str(error), "use another backup") from error
     if not file.has_checksum:

@@ -16,6 +16,8 @@ from conclave.duration import parse_duration
 from conclave.tools.settings.quantity import parse_offset, parse_share, parse_size, parse_throughput
 
 T = TypeVar("T")
+KEY_FROM_STDIN = "conclave.key_from_stdin"
+"""In the `meta` of a context whose `--identity` has used up stdin."""
 
 
 class PathType(click.Path):
@@ -58,6 +60,20 @@ class Location(PathType):
         return super().convert(value, param, ctx)
 
 
+class NewFile(Location):
+    """A `Location` that is to become one file."""
+
+    def convert(
+        self,
+        value: str | os.PathLike[str],
+        param: click.Parameter | None,
+        ctx: click.Context | None,
+    ) -> str | bytes | os.PathLike[str]:
+        """A URL keeps the `/` at its end, for which it is refused later."""
+        converted = super().convert(value, param, ctx)
+        return value if is_object_url(value) else converted
+
+
 class SnapshotPath(Location):
     """A `Location`, or `latest`."""
 
@@ -72,7 +88,7 @@ class SnapshotPath(Location):
 
 
 class KeyFile(PathType):
-    """The path of a private key."""
+    """The path of a private key. A pipe is read at once."""
 
     def convert(
         self,
@@ -81,8 +97,14 @@ class KeyFile(PathType):
         ctx: click.Context | None,
     ) -> str | bytes | os.PathLike[str]:
         """Check a path as click does, whose message would repeat a key."""
-        if "AGE-SECRET-KEY-" in os.fspath(value).upper():
-            self.fail("expected the file that has the key, not the key itself", param, ctx)
+        from conclave.cluster.settings.age_keys import HELD, STDIN, identity_file  # rarely needed
+
+        if ctx and ctx.resilient_parsing:  # a completion must not wait for a pipe
+            return value
+        if ctx and value in STDIN:
+            ctx.meta[KEY_FROM_STDIN] = True
+        if os.fspath(value) and HELD.fullmatch(path := identity_file(os.path.expanduser(value))):
+            return path
         return super().convert(value, param, ctx)
 
 

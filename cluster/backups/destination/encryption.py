@@ -2,17 +2,29 @@
 
 from __future__ import annotations
 
+import os
+import re
+from base64 import b64decode
+from contextlib import suppress
 from functools import cached_property
-from typing import IO, Any, Final
+from typing import IO, Final
 
-from conclave.cluster.engine.snapshot_input import IDENTITY_HINT
-from conclave.cluster.model.backup import recipients_in
 from conclave.cluster.model.errors import BadRequest
+from conclave.cluster.model.hints import joined
+from conclave.cluster.settings import age_keys
 from conclave.cluster.settings.backups import age_library
 from conclave.node.errors import ConfigError
-from conclave.transport.text_file import BadText, read_text
+from conclave.node.storage.snapshot_copy import Layer, Readable, Writable
+from conclave.node.storage.snapshot_formats import IDENTITY_HINT
 
 SUFFIX: Final = ".age"
+STANZAS: Final = {
+    "X25519": "a classic key of age",
+    "mlkem768x25519": "a post-quantum key",
+    "ssh-ed25519": "an SSH key",
+    "ssh-rsa": "an SSH key",
+}
+"""The kinds of recipients, by their names in a file's header."""
 
 
 class NoKey(BadRequest):
@@ -22,10 +34,9 @@ class NoKey(BadRequest):
 def encrypt(plain: IO[bytes], target: IO[bytes], recipients: str) -> None:
     """Encrypt a stream to the public keys of `--backup-encrypt-to`. Raises `OSError`."""
     pyrage = age_library()
-    keys = [pyrage.x25519.Recipient.from_str(each) for each in recipients_in(recipients)]
     try:
-        pyrage.encrypt_io(plain, target, keys)
-    except pyrage.EncryptError as error:
+        pyrage.encrypt_io(plain, target, age_keys.public_keys(recipients))
+    except (pyrage.EncryptError, BadRequest) as error:  # the plugin may be gone
         raise OSError(0, str(error)) from error
 
 
@@ -37,46 +48,72 @@ class Identity:
 
     def check(self, name: str) -> None:
         """Raise `NoKey` if there is no key for an encrypted file."""
-        if not self._keys:
+        if not any(self._keys):
             raise NoKey(f"{name} is encrypted", hint=IDENTITY_HINT)
 
-    def decrypt(self, encrypted: IO[bytes], target: IO[bytes], name: str) -> None:
+    def decrypt(self, encrypted: Readable, target: Writable, name: str) -> None:
         """Decrypt a file. `name` is for messages.
 
         Raises:
             NoKey: it is encrypted to another key.
             ConfigError: it is damaged.
         """
-        pyrage = age_library()
+        layer = encrypted if isinstance(encrypted, Layer) else Layer(encrypted)
+        if "scrypt" in (stanzas := _stanzas_in(layer.start)):
+            text = f"{name} is encrypted with a passphrase, for which conclave does not ask"
+            raise NoKey(text, hint=_with_age(name, layer.start, None))
         self.check(name)
+        pyrage = age_library()
         try:
-            pyrage.decrypt_io(encrypted, target, self._keys)
+            pyrage.decrypt_io(layer, target, self._keys.usable)
         except (pyrage.DecryptError, OSError) as error:
             if "No matching keys" in str(error):
-                raise NoKey(
-                    f"no key in {self.path} opens {name}",
-                    hint="use its private key; after a change of keys, put them all into one file",
-                ) from None
+                raise self._mismatch(name, layer.start, stanzas) from None
             if isinstance(error, OSError) and error.errno:
                 raise
+            if re.search("plugin|Unknown age format", str(error)):
+                text = f"cannot decrypt {name}: {error}"
+                raise NoKey(text, hint=_with_age(name, layer.start, self.path)) from None
             raise ConfigError(f"{name} is corrupt: age: {error}") from error
 
+    def _mismatch(self, name: str, start: bytes, stanzas: set[str]) -> NoKey:
+        source = age_keys.name_of_identity(self.path or "")
+        kinds = sorted({STANZAS.get(each, "the key of a plugin") for each in stanzas})
+        text = f"no key in {source} opens {name}"
+        data = {"cause": f"the file is encrypted to {' and '.join(kinds) or 'no known key'}"}
+        if not (obstacles := self._keys.obstacles):
+            hint = "use its private key; after a change of keys, put them all into one file"
+            return NoKey(text, hint=hint, data=data)
+        hint = _with_age(name, start, self.path)
+        if age_keys.WITHOUT_PLUGIN in obstacles:
+            hint += f"; or: {age_keys.INSTALL_PLUGIN}"
+        text += "".join(f"; one key there is {each}" for each in obstacles)
+        return NoKey(text, hint=hint, data=data)
+
     @cached_property
-    def _keys(self) -> list[Any]:
-        """No message has a line of the file, because it may be a damaged key."""
-        if not self.path:
-            return []
-        pyrage = age_library()
+    def _keys(self) -> age_keys.PrivateKeys:
         try:
-            lines = [line.strip() for line in read_text(self.path).splitlines()]
-            keys = [line for line in lines if line and not line.startswith("#")]
-            return [pyrage.x25519.Identity.from_str(each) for each in keys or [""]]
-        except OSError as error:
-            raise NoKey(f"cannot read {self.path}: {error.strerror}", hint=IDENTITY_HINT) from None
-        except BadText as error:
-            raise NoKey(error.message, hint=error.hint) from None
-        except pyrage.IdentityError:
-            raise NoKey(
-                f"{self.path} is not an identity file: expected lines with AGE-SECRET-KEY-1…",
-                hint="use the file of age-keygen; age -d removes a passphrase from it",
-            ) from None
+            return age_keys.private_keys(self.path) if self.path else age_keys.PrivateKeys([], [])
+        except BadRequest as error:
+            raise NoKey(error.message, hint=error.advice) from None
+
+
+def _stanzas_in(start: bytes) -> set[str]:
+    """The kinds of recipients in a header. rage adds one with a random name that means nothing."""
+    if start.lstrip().startswith(b"-----"):
+        with suppress(ValueError):
+            start = b64decode(b"".join(start.lstrip().splitlines()[1:-1]))
+    found = re.findall(rb"\n-> ([!-~]+)", start.partition(b"\n--- ")[0])
+    return {each.decode() for each in found if not each.endswith(b"-grease")}
+
+
+def _with_age(name: str, start: bytes, identity: str | None) -> str:
+    """The command with which age decrypts a file. `name` may be a URL, or have other layers."""
+    file, first = "FILE.age", ", after you have downloaded or unpacked it"
+    with suppress(OSError):
+        if os.path.isfile(name):
+            with open(name, "rb") as stream:
+                file, first = (name, "") if stream.read(len(start)) == start else (file, first)
+    key = ["-i", hinted] if (hinted := age_keys.identity_in_hint(identity)) else []
+    plain = f"{os.path.basename(file)}.decrypted"
+    return f"{joined(['age', '-d', *key, '-o', plain, file])}  # gives a file to use instead{first}"

@@ -14,7 +14,7 @@ from typing import IO, Final
 
 from conclave import progress
 from conclave.cluster.backups.label import PLAIN_HEADER
-from conclave.node.storage.snapshot_copy import GZIP_ERRORS, PIECE_BYTES
+from conclave.node.storage.snapshot_copy import PIECE_BYTES
 
 LEVEL: Final = 1
 """The fastest, because the nodes share the CPUs."""
@@ -40,7 +40,7 @@ def has_content(path: Path, digest: str) -> bool:
             os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
         try:
             return sha256_of(content) == digest
-        except GZIP_ERRORS:
+        except (gzip.BadGzipFile, EOFError, zlib.error):
             return False
 
 

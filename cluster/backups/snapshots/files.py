@@ -13,14 +13,15 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from itertools import chain, count
 from pathlib import Path
-from typing import IO, Final
+from typing import IO, Final, NamedTuple
 
 import msgspec
 
+from conclave import progress
 from conclave.cluster.backups.destination.directory import sync_names
 from conclave.cluster.backups.destination.encryption import encrypt
 from conclave.cluster.backups.destination.errors import hint_of
-from conclave.cluster.backups.destination.interface import Destination
+from conclave.cluster.backups.destination.interface import Destination, destination_at
 from conclave.cluster.backups.label import (
     ENVELOPE_SUFFIX,
     PLAIN_HEADER,
@@ -39,11 +40,13 @@ from conclave.cluster.backups.snapshots.newest import Newest
 from conclave.cluster.directories.space import DiskLow, check_room, stopping_at_reserve
 from conclave.cluster.engine.snapshot_input import facts, open_snapshot
 from conclave.cluster.model.backup import BackupState, SavedSnapshot
-from conclave.cluster.model.errors import ClusterError
-from conclave.cluster.model.hints import Hint, again
+from conclave.cluster.model.errors import BadRequest, ClusterError
+from conclave.cluster.model.hints import Hint, again, quoted
+from conclave.cluster.model.location import is_object_url
 from conclave.node.errors import ConfigError
-from conclave.node.storage.snapshot_copy import Compressed, Encrypted, NoCopy
+from conclave.node.storage.snapshot_copy import PIECE_BYTES
 from conclave.node.storage.snapshot_file import SnapshotFile, Summary
+from conclave.node.storage.snapshot_formats import NotSnapshot, Unusable
 from conclave.progress import RECEIVING
 
 UNFINISHED: Final = ".conclave-part"
@@ -52,22 +55,89 @@ COMPARISONS_MAX: Final = 10
 """Another save may replace the previous file while it is compared."""
 
 
-def save(member: Newest, path: Path, *, compress: bool = False) -> SavedSnapshot:
-    """Save the snapshot of a member."""
-    summary, kept = write(member.pieces, path, compress=compress)
+class Kept(NamedTuple):
+    """Why a previous file gets another name, and the end of that name."""
+
+    reason: str
+    suffix: str
+
+    def warning(self, place: object) -> str:
+        return f"the previous file {self.reason}, and was kept as {place}"
+
+
+def save(member: Newest, location: str, *, compress: bool = False) -> SavedSnapshot:
+    """Save the snapshot of a member at a path or a URL."""
+    if is_object_url(location):
+        summary, kept = upload(member.pieces, location, compress=compress)
+    else:
+        summary, kept = write(member.pieces, Path(location), compress=compress)
     warnings = [*filter(None, [member.doubt]), *member.warnings, *kept]
-    if path.suffix == ".gz" and not compress:
-        warnings.append(f"{path} is not compressed; to compress it, add --compress")
-    found = facts(str(path), summary, warnings)
+    if location.endswith(".gz") and not compress:
+        warnings.append(f"{location} is not compressed; to compress it, add --compress")
+    found = facts(location, summary, warnings)
     return {**found, "backup": None, "node": member.node, "quorum": not member.doubt}
 
 
 def export(
-    snapshot: SnapshotFile, state: BackupState, warnings: list[str], path: Path, *, compress: bool
+    snapshot: SnapshotFile, state: BackupState, warnings: list[str], path: str, *, compress: bool
 ) -> SavedSnapshot:
     """Save a state from the scheduled backups."""
     saved = save(Newest("", "", snapshot.pieces(), tuple(warnings)), path, compress=compress)
     return {**saved, "backup": state}
+
+
+def upload(pieces: Iterable[bytes], url: str, *, compress: bool) -> tuple[Summary, list[str]]:
+    """As `write`, to an object store. The new and the previous file pass through $TMPDIR."""
+    folder, _, name = url.rpartition("/")
+    destination, warnings = destination_at(folder), list[str]()
+    unchecked = f"nothing was saved, because any previous {url} cannot be checked"
+    with writing("a temporary file", "export TMPDIR=DIR"), tempfile.TemporaryDirectory() as scratch:
+        new, old = Path(scratch, "new"), Path(scratch, "old")
+        with _requesting(unchecked):  # before a member does any work
+            if not _has_object(destination, name) and (
+                destination.sizes(name) or destination.folders(name)
+            ):
+                example = quoted(f"{url}/snapshot.db")
+                raise BadRequest(f"{url} is a folder", hint=f"name a file, such as {example}")
+        with open(new, "w+b") as file:
+            snapshot, summary = _fill(pieces, file, new, compress=compress)
+        with _requesting(unchecked):
+            if _download(destination, name, old) and (kept := _reason_to_keep(old, snapshot)):
+                names = _names_beside(name, kept.suffix)
+                free = next(each for each in names if not _has_object(destination, each))
+                destination.adopt(old, free)
+                warnings.append(kept.warning(f"{folder}/{free}"))
+        with _requesting(f"cannot save {url}"):
+            destination.adopt(new, name)
+    return summary, warnings
+
+
+def _has_object(destination: Destination, name: str) -> bool:
+    with suppress(FileNotFoundError), destination.opened(name) as file:
+        return bool(file.seek(0, os.SEEK_END))  # some programs make empty objects for folders
+    return False
+
+
+def _download(destination: Destination, name: str, path: Path) -> bool:
+    """False = there is no such file."""
+    if not _has_object(destination, name):
+        return False
+    with destination.opened(name) as source, open(path, "wb") as target:
+        check_room("the previous file", path.parent, size := source.seek(0, os.SEEK_END))
+        source.seek(0)
+        while piece := source.read(PIECE_BYTES):
+            progress.report("reading the previous file", target.tell(), size)
+            target.write(piece)
+    return True
+
+
+@contextmanager
+def _requesting(failure: str) -> Iterator[None]:
+    try:
+        yield
+    except OSError as error:
+        hint = hint_of(error, "export TMPDIR=DIR")
+        raise ClusterError(f"{failure}: {error.strerror}", hint=hint) from error
 
 
 def write(
@@ -85,13 +155,7 @@ def write(
                 hint="use a regular file, or - for stdout",
             )
         with _unfinished(path.parent, f"{path.name[:48]}.") as (file, unfinished):
-            if compress:
-                snapshot, summary = receive_in(pieces, path.parent)
-                _compress(snapshot, PLAIN_HEADER, file, Path(unfinished))
-            else:
-                pieces = _written_back(pieces, file.fileno())
-                snapshot, summary = _receive(pieces, file, path.parent)
-                os.fsync(file.fileno())
+            snapshot, summary = _fill(pieces, file, Path(unfinished), compress=compress)
             warnings: list[str] = []
             for _ in range(COMPARISONS_MAX):
                 compared = _stamp(path)
@@ -101,6 +165,19 @@ def write(
             os.replace(unfinished, path)
             sync_names(path.parent)
     return summary, warnings
+
+
+def _fill(
+    pieces: Iterable[bytes], file: IO[bytes], path: Path, *, compress: bool
+) -> tuple[SnapshotFile, Summary]:
+    """Write a snapshot to the empty file at a path, check it, and sync it."""
+    if compress:
+        snapshot, summary = receive_in(pieces, path.parent)
+        _compress(snapshot, PLAIN_HEADER, file, path)
+    else:
+        snapshot, summary = _receive(_written_back(pieces, file.fileno()), file, path.parent)
+        os.fsync(file.fileno())
+    return snapshot, summary
 
 
 def write_new(
@@ -192,30 +269,34 @@ def _receive(
         ) from error
 
 
-def _keep_previous(path: Path, new: SnapshotFile) -> Iterator[str]:
-    """Give the file at `path` a second name if it may have the last copy of some writes."""
-    if not path.exists():
-        return
+def _reason_to_keep(path: Path, new: SnapshotFile) -> Kept | None:
+    """None = the file at `path` has no last copy of any write."""
     try:
         old = open_snapshot(path)
-        reason, suffix = reason_to_keep(old, new), f"revision-{old.revision()}"
+        reason = reason_to_keep(old, new)
+        return Kept(reason, f"revision-{old.revision()}") if reason else None
     except (ConfigError, DiskLow) as error:
-        if not isinstance(error, Compressed | Encrypted | NoCopy | DiskLow) and os.access(
-            path, os.R_OK
-        ):
-            return  # it is damaged, or not a snapshot
-        reason, suffix = "could not be compared", "previous"
-    if not reason:
+        if isinstance(error, Unusable | DiskLow) and not isinstance(error, NotSnapshot):
+            return Kept("could not be compared", "previous")
+        return None  # it is damaged, or not a snapshot
+
+
+def _names_beside(name: str, suffix: str) -> Iterator[str]:
+    return chain([f"{name}.{suffix}"], (f"{name}.{suffix}-{number}" for number in count(2)))
+
+
+def _keep_previous(path: Path, new: SnapshotFile) -> Iterator[str]:
+    """Give the file at `path` a second name if it may have the last copy of some writes."""
+    if not path.exists() or not (why := _reason_to_keep(path, new)):
         return
-    names = chain([suffix], (f"{suffix}-{number}" for number in count(2)))
-    paths = (path.with_name(f"{path.name}.{name}") for name in names)
+    paths = map(path.with_name, _names_beside(path.name, why.suffix))
     kept = next(each for each in paths if not os.path.lexists(each))
     try:
         os.link(path, kept, follow_symlinks=False)
     except OSError:  # the file system has no hard links, or the file is another user's
         os.rename(path, kept)
     sync_names(path.parent)
-    yield f"the previous file {reason}, and was kept as {kept}"
+    yield why.warning(kept)
 
 
 @contextmanager

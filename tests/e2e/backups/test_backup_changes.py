@@ -126,7 +126,7 @@ def test_lease_that_ends_with_its_keys_is_not_restored(home):
 
 def test_lost_host_comes_back_from_s3_with_its_users(home, other_host, tmp_path):
     age = shutil.which("age") or pytest.skip("age is not installed")
-    subprocess.run([f"{age}-keygen", "-o", key := tmp_path / "key.txt"], check=True)
+    subprocess.run([f"{age}-keygen", "-pq=false", "-o", key := tmp_path / "key.txt"], check=True)
     recipient = subprocess.check_output([f"{age}-keygen", "-y", key], text=True).strip()
     url = f"s3://{BUCKET}/my backups"
     with running_s3(tmp_path / "s3") as server:

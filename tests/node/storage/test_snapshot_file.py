@@ -65,10 +65,10 @@ def test_summary_counts_the_keys_that_exist(file, change, has_checksum):
         (lambda _: gzip.compress(b""), "is empty"),
         (zipped, "checksum mismatch"),
         (lambda content: zipped(content)[:-30], "cannot unpack the ZIP file"),
-        (lambda content: zipped(content, content), "ZIP file with 2 etcd snapshots"),
-        (lambda _: zipped(), "ZIP file with no etcd snapshots"),
+        (lambda content: zipped(content, content), "2 files that may be snapshots"),
+        (lambda _: zipped(), "an archive without one"),
         (lambda _: b"age-encryption.org/v1", "is encrypted"),
-        (lzma.compress, "compressed with xz"),
+        (lzma.compress, "checksum mismatch"),
     ],
 )
 @pytest.mark.parametrize("summarize", [False, True])

@@ -22,9 +22,10 @@ from conclave.cluster.model.hints import Hint, command, then
 from conclave.cluster.model.location import is_object_url
 from conclave.cluster.model.moment import pinned
 from conclave.cluster.model.recovery import has_done
+from conclave.cluster.settings.age_keys import identity_in_hint
 from conclave.tools.cli.backup.output import contents_text, result_lines, working
 from conclave.tools.cli.backup.resumption import resumed_result
-from conclave.tools.cli.backup.source import absolute, state_params, stream_of
+from conclave.tools.cli.backup.source import absolute, state_params, with_stream
 from conclave.tools.cli.deletion import confirm
 from conclave.tools.cli.external.machine_plan import machine_lines, needs_plan
 from conclave.tools.cli.framework.chosen_cluster import connect, is_guess
@@ -45,8 +46,7 @@ GOES_ON = Hint(
 def restore_snapshot(session: Session, file: str, given: Mapping[str, Any]) -> None:
     """Run the command."""
     client = connect(session, writes=not given["dry_run"])
-    params = _params(file, given)
-    stream = stream_of(file, params)
+    params, stream = with_stream(file, _params(file, given))
     warned: list[str] = []
 
     def run(params: RestoreSnapshot, text: str) -> RestoredSnapshot:
@@ -127,7 +127,7 @@ def _no_cluster(name: str, params: RestoreSnapshot) -> Failure:
             at=pinned(params.at) if params.at else None,
             rev=params.revision,
             history=params.history,
-            identity=params.identity,
+            identity=identity_in_hint(params.identity),
             keep_revisions=params.bump == 0,
             skip_hash_check=params.skip_hash_check,
         ).on(name)

@@ -10,20 +10,22 @@ from typing import IO, TYPE_CHECKING, Any, TypeVar
 import click
 
 from conclave.cluster.model.hints import Hint, command
+from conclave.cluster.model.location import STDIN
 from conclave.cluster.model.moment import with_zone
 from conclave.cluster.settings.backups import absolute_location
 from conclave.tools.cli.framework.exit import Exit, Failure
-from conclave.tools.settings.click_types import KEY_FILE, means_latest
+from conclave.tools.settings.click_types import KEY_FILE, KEY_FROM_STDIN, means_latest
 
 if TYPE_CHECKING:
-    from conclave.cluster.methods.data import OnState
+    from conclave.cluster.methods.data import CheckSnapshot, RestoreSnapshot
 
 Function = TypeVar("Function", bound=Callable[..., Any])
+State = TypeVar("State", "CheckSnapshot", "RestoreSnapshot")
 identity_option = click.option(
     "--identity",
     type=KEY_FILE,
     metavar="FILE",
-    help="The private key of age, for encrypted backups.",
+    help="The private key of age or SSH, for encrypted backups. It may be a pipe, or `-`.",
 )
 
 history_option = click.option(
@@ -61,7 +63,7 @@ def state_params(options: Mapping[str, Any]) -> dict[str, Any]:
 def snapshot_param(options: Mapping[str, Any]) -> str | None:
     """The parameter for the `--from` of a command on keys."""
     snapshot: str | None = options["snapshot"]
-    return "/dev/stdin" if snapshot == "-" else snapshot and absolute(snapshot)
+    return snapshot and absolute(STDIN if snapshot == "-" else snapshot)
 
 
 def check_time(options: Mapping[str, Any]) -> None:
@@ -80,19 +82,23 @@ def check_time(options: Mapping[str, Any]) -> None:
 
 def absolute(source: str) -> str:
     """A source as a job takes it."""
+    if source in ("-", STDIN) and click.get_current_context().meta.get(KEY_FROM_STDIN):
+        text = "the snapshot and the key cannot both come from stdin"
+        raise Failure(text, code=Exit.USAGE, hint="use --identity <(COMMAND)")
     return source if means_latest(source) else absolute_location(source)
 
 
-def stream_of(file: str, params: OnState) -> IO[bytes] | None:
-    """stdin for `-`; None = the source has a name.
+def with_stream(file: str, params: State) -> tuple[State, IO[bytes] | None]:
+    """The parameters, and stdin for `-`; None = the source has a name. An encrypted snapshot is
+    read like scheduled backups, by a name.
 
     Raises:
         Failure: stdin is a terminal, or has to be read more than once.
     """
     if file != "-" or (Path(file).is_file() and _stdin_is_empty()):  # `save -` can create ./-
-        return None
-    if params.at or params.revision or params.history or params.identity:
-        text = "--at, --rev, --history and --identity do not work with a snapshot from stdin"
+        return params, None
+    if params.at or params.revision or params.history:
+        text = "--at, --rev and --history do not work with a snapshot from stdin"
         raise Failure(text, code=Exit.USAGE, hint="name the file")
     if sys.stdin.isatty():
         raise Failure(
@@ -100,7 +106,9 @@ def stream_of(file: str, params: OnState) -> IO[bytes] | None:
             code=Exit.USAGE,
             hint="name a file, or pipe the snapshot into the command",
         )
-    return sys.stdin.buffer
+    from msgspec.structs import replace
+
+    return (replace(params, path=STDIN), None) if params.identity else (params, sys.stdin.buffer)
 
 
 def _stdin_is_empty() -> bool:

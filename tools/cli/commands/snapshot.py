@@ -12,6 +12,7 @@ import click
 
 from conclave.cluster.model.backup import LATEST, damage_hint
 from conclave.cluster.model.hints import AS_ROOT, Hint, command, either
+from conclave.cluster.model.location import is_object_url
 from conclave.cluster.model.recovery import BUMP
 from conclave.tools.cli.backup.output import contents_text
 from conclave.tools.cli.backup.source import (
@@ -19,7 +20,7 @@ from conclave.tools.cli.backup.source import (
     identity_option,
     state_options,
     state_params,
-    stream_of,
+    with_stream,
 )
 from conclave.tools.cli.framework.chosen_cluster import (
     DEFAULT,
@@ -32,7 +33,7 @@ from conclave.tools.cli.framework.exit import Exit, Failure
 from conclave.tools.cli.framework.session import Session, pass_session, write_bytes
 from conclave.tools.cli.member_changes import root_login, root_option
 from conclave.tools.cli.options.connection import connection_options
-from conclave.tools.settings.click_types import Location, PathType, SnapshotPath, click_type
+from conclave.tools.settings.click_types import Location, NewFile, SnapshotPath, click_type
 from conclave.tools.terminal.progress_bar import WorkBar
 from conclave.tools.terminal.view.backup_view import backup_text, list_lines, verification_lines
 from conclave.wording import counted
@@ -63,7 +64,7 @@ def snapshot_command() -> None:
 
 
 @snapshot_command.command("save", cls=Command, short_help="Save a snapshot to FILE.")
-@click.argument("file", type=PathType(dir_okay=False, allow_dash=True))
+@click.argument("file", type=NewFile(dir_okay=False, allow_dash=True))
 @click.option("--compress", is_flag=True, help="Compress the snapshot with gzip.")
 @click.option(
     "--from",
@@ -79,9 +80,9 @@ def snapshot_command() -> None:
 def save_command(session: Session, /, **options: Any) -> None:
     """Save keys, history, leases and users of the most current node to FILE.
 
-    An existing FILE is replaced only after the snapshot is complete. A backup of another cluster,
-    or a newer one, is kept beside it. Use `-` to write to stdout. If stdout is a terminal or --json
-    is set, `-` is treated as a file name.
+    FILE may be a URL such as s3://BUCKET/NAME. An existing FILE is replaced only after the snapshot
+    is complete. A backup of another cluster, or a newer one, is kept beside it. Use `-` to write to
+    stdout. If stdout is a terminal or --json is set, `-` is treated as a file name.
 
     Without a quorum, the snapshot may lack acknowledged writes. The exit code is then 5.
 
@@ -91,7 +92,8 @@ def save_command(session: Session, /, **options: Any) -> None:
     from conclave.cluster.backups import jobs
     from conclave.cluster.methods.data import SaveSnapshot
 
-    path, to_stdout = Path(options["file"]), options["file"] in STDOUT
+    is_url, to_stdout = is_object_url(options["file"]), options["file"] in STDOUT
+    path = options["file"] if is_url else Path(options["file"])
     is_text = session.json or sys.stdout.isatty()
     if is_text and options["file"] == "-":
         to_stdout = False
@@ -106,7 +108,7 @@ def save_command(session: Session, /, **options: Any) -> None:
             ),
         )
     params = SaveSnapshot(
-        path=str(path.absolute()),
+        path=str(path if is_url else Path(path).absolute()),
         compress=options["compress"],
         source=options["source"] and absolute(options["source"]),
         **state_params(options),
@@ -214,13 +216,15 @@ def status_command(session: Session, /, file: str, **options: Any) -> None:
     from conclave.cluster.operations.access import Access
 
     params = CheckSnapshot(path=absolute(file), **state_params(options))
-    stream, is_file = stream_of(file, params), file == "-" or Path(file).is_file()
+    params, stream = with_stream(file, params)
+    is_file = file == "-" or Path(file).is_file()
     with WorkBar("reading the snapshot", shown=session.draws):
         name = "" if is_file else _flushed_name(session, params.path, params.at)
         found = check_snapshot(Access(), params, stream, name)
     verdict, what = "intact" if found["checksum"] else "readable", "stdin" if stream else file
     if backup := found["backup"]:
-        file, what = backup["path"], f"the state of {backup_text(backup)}"
+        is_whole = backup["history"] is None and params.revision is None
+        file, what = backup["path"], f"{'' if is_whole else 'the state of '}{backup_text(backup)}"
     lines = [f"{what} is {verdict}: {facts_text(found)}", f"  sha256 {found['sha256']}"]
     session.result({"schema": STATUS_SCHEMA, **found, "path": file}, lines)
     session.warn(found["warnings"])
@@ -311,7 +315,8 @@ def restore_command(session: Session, /, file: str, **given: Any) -> None:
     client connections. The revision jumps ahead and the history counts as compacted, so watchers
     list again. The old data is set aside, and the output says how to get it back.
 
-    FILE may be a gzip or ZIP file, or a directory that was set aside. Use `-` for stdin.
+    FILE may be compressed, or encrypted with age. It may be a URL, an archive or a directory with
+    one snapshot, or a directory that was set aside. Use `-` for stdin.
 
     It may also be a directory or an S3 URL with scheduled backups. `latest` is the cluster's own,
     unless a file has that name. Their newest state is restored, or that of --at or --rev.

@@ -17,6 +17,7 @@ from conclave.cluster.model.backup import BackupState
 from conclave.cluster.model.document import StatusDocument
 from conclave.cluster.model.errors import BadRequest
 from conclave.cluster.model.hints import NOSPACE, Hint, again, command, either
+from conclave.cluster.settings.age_keys import identity_in_hint
 from conclave.cluster.settings.config import OF_BACKUPS, ClusterConfig, load, paths_of
 from conclave.progress import also_listening
 from conclave.tools.cli.framework.chosen_cluster import created_name
@@ -233,7 +234,7 @@ def ignored_state(config: ClusterConfig, status: StatusDocument) -> list[str]:
         at=at,
         rev=revision,
         history=history,
-        identity=config.seed_identity or None,
+        identity=identity_in_hint(config.seed_identity),
     )
     return [
         "the cluster already has data, so --at, --rev and --history were ignored; to replace the "

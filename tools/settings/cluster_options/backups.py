@@ -48,7 +48,7 @@ def backup_options() -> list[click.Parameter]:
             metavar="KEY",
             multiple=True,
             callback=_joined_keys,
-            help="Encrypt the backups to this public key of age, or `none`. Repeatable.",
+            help="Encrypt the backups to this public key of age or SSH, or `none`. Repeatable.",
         ),
     ]
 
@@ -66,7 +66,7 @@ def _joined_keys(_ctx: click.Context, _option: click.Parameter, keys: Sequence[s
     """An empty value, usually from an unset variable, does not turn the encryption off."""
     if not all(map(recipients_in, keys)):
         raise click.BadParameter("the key is empty; for no encryption, use none")
-    return "" if keys == ("none",) else ",".join(recipients_in(" ".join(keys))) or None
+    return "" if keys == ("none",) else ",".join(recipients_in(",".join(keys))) or None
 
 
 def backup_arguments(options: Mapping[str, Any]) -> str:

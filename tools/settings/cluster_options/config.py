@@ -171,7 +171,8 @@ def up_options() -> list[click.Parameter]:
             ["--from-snapshot", "seed_path"],
             metavar="FILE",
             type=SnapshotPath(exists=True, resolve_path=True),
-            help="Initialize the data from an etcd snapshot, or from the newest state in a "
+            help="Initialize the data from an etcd snapshot, as for `snapshot restore`, or from "
+            "the newest state in a "
             "directory or an S3 URL with scheduled backups. The revision jumps past those of any "
             "earlier cluster, so that its clients list again.",
         ),
@@ -195,7 +196,8 @@ def up_options() -> list[click.Parameter]:
             ["--identity", "seed_identity"],
             metavar="FILE",
             type=KEY_FILE,
-            help="With --from-snapshot, the private key of age for encrypted backups.",
+            help="With --from-snapshot, the private key for encrypted backups. It may be a "
+            "pipe, or `-`.",
         ),
         click.Option(
             ["--keep-revisions"],

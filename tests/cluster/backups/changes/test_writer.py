@@ -177,7 +177,7 @@ def test_end_that_a_power_cut_has_emptied_begins_a_new_recording(recording, tmp_
 
 def test_age_opens_small_and_merged_files(tmp_path):
     age = shutil.which("age") or pytest.skip("age is not installed")
-    subprocess.run([f"{age}-keygen", "-o", key := tmp_path / "key.txt"], check=True)
+    subprocess.run([f"{age}-keygen", "-pq=false", "-o", key := tmp_path / "key.txt"], check=True)
     recipient = subprocess.check_output([f"{age}-keygen", "-y", key], text=True).strip()
     recording = Recording(tmp_path, recipient, str(key))
     recording.write(2)

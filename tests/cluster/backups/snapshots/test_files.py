@@ -1,8 +1,8 @@
 """A save leaves a whole file, and loses no backup that it does not supersede."""
 
 import gzip
-import lzma
 import os
+import zlib
 from pathlib import Path
 
 import pytest
@@ -48,7 +48,7 @@ def test_save_warns_if_only_the_name_is_compressed(
 ) -> None:
     member = Newest("n1", "", [snapshot_bytes(WRITES[:1])])
 
-    saved = save(member, tmp_path / name, compress=compress)
+    saved = save(member, str(tmp_path / name), compress=compress)
 
     assert ["not compressed" in each for each in saved["warnings"]] == [True] * warns
 
@@ -154,8 +154,8 @@ def test_kept_backups_do_not_replace_each_other(tmp_path):
 
 def test_backup_that_cannot_be_compared_is_kept(tmp_path):
     file = tmp_path / "saved.db"
-    file.write_bytes(lzma.compress(snapshot_bytes([b"v"])))
+    file.write_bytes(packed := zlib.compress(snapshot_bytes([b"v"])))
 
     write([snapshot_bytes([])], file)
 
-    assert lzma.decompress((tmp_path / "saved.db.previous").read_bytes()) == snapshot_bytes([b"v"])
+    assert (tmp_path / "saved.db.previous").read_bytes() == packed

@@ -44,7 +44,7 @@ def follow(seed: int, shell: Shell, etcd: str) -> None:
 
 def prepare_destination(seed: int, setup: Setup, shell: Shell, stack: ExitStack) -> S3Server | None:
     if setup.is_encrypted:
-        shell.require("age-keygen -o key.txt")
+        shell.require("age-keygen -pq=false -o key.txt")
     if not setup.is_remote:
         return None
     # The names of its sockets in /tmp have the ports.
