@@ -16,6 +16,7 @@ from conclave.cluster.drivers.local.provisioner import Retirement
 from conclave.cluster.drivers.wiring import drive
 from conclave.cluster.engine.own import Engine
 from conclave.cluster.engine.registry import NodeRegistry
+from conclave.cluster.faults.fault import cuts_link
 from conclave.cluster.host.event import EventLog
 from conclave.cluster.management.program import Program
 from conclave.cluster.members.disk_loss import DiskLoss
@@ -35,7 +36,7 @@ from conclave.cluster.settings.tls import Credentials
 from conclave.cluster.settings.variables import kube_variables
 from conclave.cluster.supervisor.donor import choose_donor
 from conclave.cluster.supervisor.health_monitor import Concerns
-from conclave.cluster.supervisor.last_outage import Outages
+from conclave.cluster.supervisor.last_outage import Outages, Voters
 from conclave.cluster.supervisor.supervisor import Hooks, Supervisor
 from conclave.cluster.traffic.taps import Taps
 from conclave.transport.shared_memory.document import DocumentWriter
@@ -114,7 +115,7 @@ class Core:
         self.supervisor = Supervisor(config, self.registry.rows(), self.events, hooks, engine.view)
         self.tracker = engine.tracker(self.supervisor)
         self.comparer = engine.comparer(self.supervisor)
-        self.outages = Outages(lambda: self.supervisor.health.limits.notice_ms)
+        self.outages = Outages(lambda: self.supervisor.health.limits.notice_ms, self._voters)
         self.events.follow(self.outages.take)
         self.taps = Taps(
             self.supervisor,
@@ -154,6 +155,13 @@ class Core:
             from conclave.cluster.settings import connection_check  # loads cryptography
 
             self.certificates = connection_check.ConnectionCheck(credentials, config)
+
+    def _voters(self) -> Voters:
+        nodes = self.supervisor.nodes
+        serving = [each for each in nodes.serving if not each.kill_sent]
+        runs = {each.name: each in serving for each in nodes if not each.learner}
+        cut = {each.target for each in self.supervisor.faults if cuts_link(each.fault)}
+        return Voters(runs, nodes.quorum_needed - (nodes.voters - len(runs)), cut)
 
     # Access to the members.
 

@@ -5,7 +5,7 @@ This module has no rule about permissions. It runs the checks that the commands 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Mapping, Sequence
 from functools import partial
 from typing import Final
 
@@ -14,9 +14,15 @@ from conclave.cluster.management.fault_commands import FaultCommands
 from conclave.cluster.members.commands import Commands
 from conclave.cluster.methods.faults import Slow
 from conclave.cluster.model.capabilities import capabilities_of
-from conclave.cluster.model.document import CLIENT, ActionsDocument, Refusal, StatusDocument
+from conclave.cluster.model.document import (
+    CLIENT,
+    ActionsDocument,
+    FaultDocument,
+    Refusal,
+    StatusDocument,
+)
 from conclave.cluster.model.errors import ClusterError
-from conclave.cluster.model.external import check_may_drill, check_may_write
+from conclave.cluster.model.external import check_may_drill, check_may_write, no_logs
 from conclave.cluster.model.hints import command
 from conclave.cluster.model.state import DOWN, LIVE, State
 from conclave.cluster.process.process import Process
@@ -59,20 +65,25 @@ class Actions:
             "drill": partial(check_may_drill, status),
             "link": partial(commands.dispatcher.check_permitted, "link"),
             "heal": partial(commands.dispatcher.check_permitted, "heal"),
+            "logs": partial(_check_has_logs, status),
         }
+        isolated = isolated_nodes([each["name"] for each in status["nodes"]], status["faults"])
         processes = [*commands.supervisor.nodes, *commands.services]
         return {
             "refused": {
                 name: why for name, check in checks.items() if (why := self._refusal(check))
             },
             "subjects": {
-                **{each.name: self._of_process(each, status) for each in processes},
+                **{each.name: self._of_process(each, status, isolated) for each in processes},
                 CLIENT: self._of_links(CLIENT),
             },
+            "isolated": isolated,
             "start": str(self._boundary.named(command("up"))),
         }
 
-    def _of_process(self, process: Process, status: StatusDocument) -> dict[str, bool]:
+    def _of_process(
+        self, process: Process, status: StatusDocument, isolated: Collection[str]
+    ) -> dict[str, bool]:
         found = {
             method: process.state in states
             for method, states in STATES.items()
@@ -91,7 +102,10 @@ class Actions:
         for name, example in SLOW.items():
             if not self._refusal(partial(self._faults.check_slow, example, process)):
                 found[name] = True
-        return found | self._of_links(process.name)
+        found |= self._of_links(process.name)
+        if isinstance(process, Node) and "link" in found and len(status["nodes"]) > 1:
+            found["isolate"] = process.name not in isolated
+        return found
 
     def _of_links(self, name: str) -> dict[str, bool]:
         return {} if self._refusal(partial(self._faults.check_cut, name)) else {"link": True}
@@ -112,3 +126,27 @@ class Actions:
         else:
             return None
         return {"message": message, "hint": str(self._boundary.named(hint))}
+
+
+def _check_has_logs(status: StatusDocument) -> None:
+    if capabilities_of(status).follows_members:
+        raise no_logs([])
+
+
+def isolated_nodes(nodes: Sequence[str], faults: Sequence[FaultDocument]) -> dict[str, list[int]]:
+    """Return `ActionsDocument.isolated`."""
+    cuts = [each for each in faults if each.get("cuts")]
+    targets = {each["target"] for each in cuts}
+
+    def links(name: str, peers: Collection[str]) -> set[str]:
+        return {link for peer in peers for link in (f"{name}:{peer}", f"{peer}:{name}")} - {
+            f"{name}:{name}"
+        }
+
+    isolated = [name for name in nodes if len(nodes) > 1 and links(name, nodes) <= targets]
+    # The others stay isolated when one rejoins, unless none would be left to join.
+    rest = [name for name in nodes if name not in isolated] or nodes
+    return {
+        name: [each["id"] for each in cuts if each["target"] in links(name, rest)]
+        for name in isolated
+    }

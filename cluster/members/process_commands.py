@@ -33,7 +33,8 @@ from conclave.cluster.methods.nodes import (
 )
 from conclave.cluster.model.document import Affected
 from conclave.cluster.model.errors import BadRequest, ClusterError, Conflict
-from conclave.cluster.model.hints import Hint, again, command
+from conclave.cluster.model.external import no_logs
+from conclave.cluster.model.hints import again, command
 from conclave.cluster.model.request_id import current_request_id
 from conclave.cluster.model.state import State
 from conclave.cluster.operations.caller import caller_has_left
@@ -46,7 +47,6 @@ from conclave.cluster.process.process import (
 )
 from conclave.cluster.services.service import Service
 from conclave.cluster.supervisor.table import Node
-from conclave.wording import listed
 
 STOPS = frozenset({signal.SIGSTOP, signal.SIGTSTP, signal.SIGTTIN, signal.SIGTTOU})
 SIGNALS = {name: number for number in signal.Signals for name in (number.name, number.name[3:])}
@@ -357,15 +357,7 @@ class ProcessCommands:
         if self._supervisor.config.capabilities.follows_members and not any(
             map(_has_lines, paths.values())
         ):
-            raise BadRequest(
-                f"conclave has no log of {listed(list(paths)) or 'any member'}, because it does "
-                "not run the members of an external etcd",
-                hint=Hint(
-                    "on the member's machine, journalctl -u etcd or crictl logs; ",
-                    command("events"),
-                    " shows what the supervisor has seen",
-                ),
-            )
+            raise no_logs(list(paths))
         return {"paths": {name: str(path) for name, path in (paths | logs).items()}}
 
 

@@ -531,7 +531,10 @@ class LastOutage(TypedDict):
     leadership counts only if it takes more than a second."""
 
     cause: str
-    """The fault just before it, such as "n1 killed". Without one, the first reasons or errors."""
+    """Such as "n1 killed". Unless it is `established`, only the first reasons or errors."""
+    established: bool
+    """The cause is a transfer, a fault that took the leader or its quorum away, or the end or pause
+    of the service's process."""
     began_ms: float
     """When that fault was injected, or else when the outage was noticed, on the event clock. The
     other times count from here."""
@@ -557,11 +560,14 @@ class ActionsDocument(TypedDict):
     """The actions that a cluster permits."""
 
     refused: dict[str, Refusal]
-    """Those of `write`, `drill`, `link` and `heal` that it does not permit."""
+    """Those of `write`, `drill`, `link`, `heal` and `logs` that it does not permit."""
     subjects: dict[str, dict[str, bool]]
     """The permitted actions for each node, each service and `client`, and whether they would change
     something now: `kill`, `pause`, `resume`, `restart`, `stop`, `start`, `transfer`, `link`,
-    `slow.disk`, `slow.cpu` and `slow.clock`."""
+    `isolate` (a partition of this node alone), `slow.disk`, `slow.cpu` and `slow.clock`."""
+    isolated: dict[str, list[int]]
+    """Each node whose links to all others are cut in both directions, and the IDs of the faults to
+    heal so that it rejoins."""
     start: str
     """The command that starts the cluster again after `conclave down`."""
 

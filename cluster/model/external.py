@@ -12,6 +12,7 @@ from conclave.cluster.model.capabilities import Capabilities, capabilities_of
 from conclave.cluster.model.errors import BadRequest, Degraded, Unsafe
 from conclave.cluster.model.hints import Hint, command, then
 from conclave.cluster.model.node_choice import without_objected
+from conclave.wording import listed
 
 if TYPE_CHECKING:
     from conclave.cluster.model.document import StatusDocument
@@ -168,3 +169,16 @@ def replaced_hint(cluster: str) -> Hint:
 def new_password_hint(cluster: str) -> Hint:
     """The hint if a connected cluster rejects the stored password."""
     return then("supply the new password", command("connect", cluster))
+
+
+def no_logs(members: list[str]) -> BadRequest:
+    """The error for the logs of these members of a connected cluster; [] = of any."""
+    return BadRequest(
+        f"conclave has no log of {listed(members) or 'any member'}, because it does not run the "
+        "members of an external etcd",
+        hint=Hint(
+            "on the member's machine, journalctl -u etcd or crictl logs; ",
+            command("events"),
+            " shows what the supervisor has seen",
+        ),
+    )

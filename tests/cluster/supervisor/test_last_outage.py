@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from conclave.cluster.model.document import Event, LastOutage
-from conclave.cluster.supervisor.last_outage import Outages
+from conclave.cluster.supervisor.last_outage import Outages, Voters
 
 NOTICE_MS = 3_000.0
 
@@ -39,9 +39,16 @@ def campaign(t_ms: float, node: str) -> Event:
 
 
 def after(*events: Event) -> Outages:
-    """n1 leads at first."""
-    outages = Outages(lambda: NOTICE_MS)
+    """n1 of three nodes leads at first."""
+    runs, cuts = dict.fromkeys(["n1", "n2", "n3"], True), set[str]()
+    outages = Outages(lambda: NOTICE_MS, lambda: Voters(runs, 2, cuts))
     for each in (event(0, "leader.elected", "n1", term=2), *events):
+        if each["type"].startswith("node."):
+            runs[each["node"]] = each["type"] == "node.resumed"
+        elif each["type"] == "fault.cleared":
+            cuts.clear()
+        elif each.get("text") == "blocked":
+            cuts.add(each["target"])
         outages.take(each)
     return outages
 
@@ -94,13 +101,72 @@ def test_stop_of_the_leader_is_the_cause_of_its_transfer() -> None:
 def test_outage_begins_with_the_partition() -> None:
     outages = after(cut(1_000, "n1:n2"), cut(1_001, "n1:n3"), *election(1_600, "n2", 3))
 
-    assert story(outages.last(5_000)) == ("n1:n2 blocked and 1 more", "n2", 655)
+    assert story(outages.last(5_000)) == ("n1 cut off", "n2", 655)
 
 
 def test_election_may_be_the_first_sign_of_a_partition() -> None:
     _, *rest = election(1_600, "n2", 3)
 
-    assert story(after(cut(1_000, "n1:n2"), *rest).last(5_000)) == ("n1:n2 blocked", "n2", 655)
+    outages = after(cut(1_000, "n1:n2"), cut(1_001, "n1:n3"), *rest)
+
+    assert story(outages.last(5_000)) == ("n1 cut off", "n2", 655)
+
+
+def slow(t_ms: float, target: str, kind: str) -> Event:
+    return event(t_ms, "fault.set", target=target, text="delay 1ms") | {"kind": kind}
+
+
+@pytest.mark.parametrize(
+    "faults",
+    [
+        [kill(1_000, "n3")],
+        [kill(1_000, "web", "service")],
+        [kill(1_000, "web", "service"), event(1_100, "service.unavailable", "web")],
+        [cut(1_000, "n1:n2")],
+        [cut(1_000, "client:n1")],
+        [slow(1_000, "n1", "disk")],
+        [slow(1_000, "n1:n2", "link"), slow(1_000, "n1:n3", "link")],
+        [cut(1_000, "n1:n2"), cut(1_000, "n1:n3"), event(1_010, "fault.cleared")],
+        [event(1_000, "node.paused", "n1"), event(1_010, "node.resumed", "n1")],
+    ],
+)
+def test_fault_that_leaves_the_leader_its_quorum_is_not_the_cause(faults: list[Event]) -> None:
+    outage = after(*faults, *election(2_000, "n2", 3)).last(5_000)
+
+    assert outage is not None
+    assert (outage["established"], outage["began_ms"]) == (False, 2_000)
+    assert outage["cause"] == "no leader is available"
+
+
+def test_later_fault_does_not_hide_the_cause() -> None:
+    cuts = cut(1_000, "n1:n2"), cut(1_000, "n1:n3")
+
+    outages = after(*cuts, cut(1_300, "n3:n2"), slow(1_400, "n2", "cpu"), *election(1_600, "n2", 3))
+
+    assert story(outages.last(5_000)) == ("n1 cut off", "n2", 655)
+
+
+def test_kill_that_takes_the_quorum_is_the_cause() -> None:
+    outages = after(kill(1_000, "n2"), kill(2_000, "n3"), event(2_000, "health.unavailable"))
+
+    assert story(outages.last(5_000)) == ("n3 killed", None, None)
+
+
+@pytest.mark.parametrize("fault", [kill(1_000, "n3"), kill(1_000, "other", "service")])
+def test_fault_of_another_process_is_not_the_cause_of_a_failed_probe(fault: Event) -> None:
+    outage = after(fault, event(1_100, "service.unavailable", "web", error="500")).last(5_000)
+
+    assert outage is not None
+    assert (outage["established"], outage["cause"]) == (False, "web: 500")
+
+
+def test_service_may_notice_a_partition_first() -> None:
+    cuts = cut(1_000, "n1:n2"), cut(1_000, "n1:n3")
+
+    outages = after(*cuts, event(1_200, "service.unavailable", "web"), *election(1_600, "n2", 3))
+
+    assert (outage := outages.last(5_000)) is not None
+    assert (outage["cause"], outage["services"]) == ("n1 cut off", {"web": None})
 
 
 def test_old_fault_is_not_the_beginning_of_an_outage() -> None:
@@ -122,6 +188,13 @@ def test_service_is_part_of_the_outage_of_the_cluster() -> None:
 
     assert outage is not None
     assert (outage["cause"], outage["services"]) == ("n1 killed", {"web": 1_400})
+
+
+@pytest.mark.parametrize(("late_ms", "cause"), [(0, "web: 500"), (2_000, "n1 killed")])
+def test_probe_that_is_sent_after_an_outage_is_no_part_of_it(late_ms: int, cause: str) -> None:
+    probe = event(3_000, "service.unavailable", "web", error="500", late_ms=late_ms)
+
+    assert story(after(*KILLED, probe).last(5_000))[0] == cause
 
 
 def test_killed_service_has_an_outage_of_its_own() -> None:
