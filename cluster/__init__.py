@@ -10,6 +10,7 @@ A folder imports only those below it. `setup.cfg` has the exact layers and their
     dashboard     the web page and its server
     drivers       start and stop members: local processes, or services on other machines
     repair        observes, decides, and applies the next step of a repair
+    summary       the health, the backups and the repairs in sentences
     management    the management socket, and the methods for faults, services and the cluster
     entry         runs an operation on a running or a stopped cluster
     stores        recovers and restores whole stores

@@ -5,6 +5,7 @@ Every folder may import this module.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from math import isclose
 
@@ -41,6 +42,11 @@ def format_duration(milliseconds: float) -> str:
         return f"{hours}h{minutes:02d}m"
     days, hours = divmod(hours, 24)
     return f"{days}d{hours}h"
+
+
+def format_interval(milliseconds: float) -> str:
+    """A duration that a user has set, without a second unit of zero: `1h`, `1h30m`."""
+    return re.sub(r"(?<=[dhm])0+[hms]$", "", format_duration(milliseconds))
 
 
 def format_measured(milliseconds: float | None) -> str:

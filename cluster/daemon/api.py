@@ -6,11 +6,12 @@ import asyncio
 import time
 import traceback
 from collections.abc import Mapping
+from datetime import UTC, datetime
 from typing import Any
 
 from conclave.cluster.daemon.core import Core
 from conclave.cluster.daemon.handlers import Handlers
-from conclave.cluster.host.event import read_events
+from conclave.cluster.host.event import last_events, read_events
 from conclave.cluster.host.log_file import last_lines
 from conclave.cluster.methods.cluster import GetToken, History, Token
 from conclave.cluster.model.document import (
@@ -20,7 +21,11 @@ from conclave.cluster.model.document import (
     HistoryDocument,
     StatusDocument,
 )
+from conclave.cluster.model.summary import SUMMARY_SCHEMA, SummaryAnswer, SummaryDocument
 from conclave.cluster.process.usage import NOTHING, Meter, Usage
+from conclave.cluster.summary.backups import backups_answer, unscheduled
+from conclave.cluster.summary.health import health_answer
+from conclave.cluster.summary.journal import Journal
 from conclave.cluster.supervisor.frame_totals import FrameTotals
 from conclave.cluster.supervisor.leadership import reigns
 from conclave.cluster.supervisor.status import status_document
@@ -44,6 +49,8 @@ class Api:
         self._meter = Meter()
         self._trend = Trend()
         self._frames = FrameTotals()
+        self._journal = Journal(last_events(self._paths.events))
+        self.events.follow(self._journal.take)
         handlers.commands.dispatcher.handle(GetToken, self._own_credential)
         handlers.commands.dispatcher.handle(History, self._history)
 
@@ -58,6 +65,21 @@ class Api:
     def actions(self, status: StatusDocument) -> ActionsDocument:
         """The permitted actions at the moment of a status."""
         return self._handlers.actions.document(status)
+
+    def summary(self, status: StatusDocument) -> SummaryDocument:
+        """The health, the backups and the repairs at the moment of a status, in sentences."""
+        return {
+            "schema": SUMMARY_SCHEMA,
+            "health": health_answer(self.explained(status["health"].copy())),
+            "backups": self._backups_answer(status),
+            "repairs": self._handlers.repairs.answer(self._journal.repairs),
+        }
+
+    def _backups_answer(self, status: StatusDocument) -> SummaryAnswer:
+        config = self._config
+        if (backups := status.get("backups")) is None:
+            return unscheduled(config.name, config.capabilities, is_ephemeral=config.ephemeral)
+        return backups_answer(config.name, backups, self._journal.unverified, datetime.now(UTC))
 
     def _plain_status(self) -> StatusDocument:
         nodes = self._supervisor.nodes

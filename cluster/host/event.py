@@ -197,11 +197,16 @@ def is_event(found: Any) -> TypeGuard[Event]:
     )
 
 
-def _last_seq(path: Path) -> int:
+def last_events(path: Path) -> list[Event]:
+    """The events at the end of a file, oldest first."""
     with open(path, "rb") as stream:
         stream.seek(0, os.SEEK_END)
         stream.seek(max(0, stream.tell() - TAIL_BYTES))
-        found = [int(event["seq"]) for event in _events(stream.readlines())]
+        return list(_events(stream.readlines()))
+
+
+def _last_seq(path: Path) -> int:
+    found = [int(event["seq"]) for event in last_events(path)]
     if not found and predecessor(path).exists():
         return _last_seq(predecessor(path))
     return max(found, default=0)

@@ -1,7 +1,7 @@
 """The supervisor's management socket: HTTP/1.1 and JSON, for this user and root only.
 
     GET  /v1/status  /v1/nodes/{n}  /v1/nodes/{n}/log  /v1/faults  /v1/history  /v1/trend?since_ms=
-    GET  /v1/leader  /v1/actions  /v1/events?since=&follow=&status_ms=
+    GET  /v1/leader  /v1/actions  /v1/summary  /v1/events?since=&follow=&status_ms=&summary=
     GET  /health?heartbeat_max_ms=&strict=  /metrics  /livez  /readyz
     POST /v1/rpc     {"id", "method", "params", "deadline_ms"} → {"id", "ok", "result" | "error"}
 
@@ -51,6 +51,7 @@ from conclave.cluster.model.document import (
 from conclave.cluster.model.errors import BadRequest, ClusterError, NoSuchNode, WaitTimeout
 from conclave.cluster.model.hints import Hint, command
 from conclave.cluster.model.request_id import request_id
+from conclave.cluster.model.summary import SummaryDocument
 from conclave.cluster.operations.caller import command_context, sending_progress
 from conclave.transport.http1 import Http1Protocol, Request, Responder
 
@@ -87,6 +88,7 @@ class EventsQuery(Query, frozen=True):
     since: Count = 0
     follow: bool = False
     status_ms: Milliseconds = 0
+    summary: bool = False
 
 
 class TrendQuery(Query, frozen=True):
@@ -113,6 +115,9 @@ class ClusterApi(Protocol):
 
     def actions(self, status: StatusDocument) -> ActionsDocument:
         """The permitted actions at the moment of a status."""
+
+    def summary(self, status: StatusDocument) -> SummaryDocument:
+        """The summary at the moment of a status."""
 
     def health(self) -> HealthDocument:
         """The health document."""
@@ -155,6 +160,9 @@ class ManagementSocket:
             "/v1/leader": self._leader,
             "/v1/actions": lambda _, response: send_json(
                 response, 200, self._api.actions(self._api.status())
+            ),
+            "/v1/summary": lambda _, response: send_json(
+                response, 200, self._api.summary(self._api.status())
             ),
             "/v1/faults": self._faults,
             "/v1/history": lambda _, response: send_json(response, 200, self._api.history()),
@@ -320,14 +328,15 @@ class ManagementSocket:
             response.write(lines)
             response.end()
             return
-        stream = Stream(response, self._snapshot, self._streams.discard)
+        stream = Stream(response, partial(self._snapshot, query), self._streams.discard)
         self._streams.add(stream)
         stream.begin(self._api.events, query.since, query.status_ms)
 
-    def _snapshot(self) -> Event:
+    def _snapshot(self, query: EventsQuery) -> Event:
         status = self._api.status()  # first, because it may record a change of the health
         seq, actions = self._api.events.seq, self._api.actions(status)
-        return {"type": EVENT_SNAPSHOT, "seq": seq, "status": status, "actions": actions}
+        summary = {"summary": self._api.summary(status)} if query.summary else {}
+        return {"type": EVENT_SNAPSHOT, "seq": seq, "status": status, "actions": actions, **summary}
 
 
 class Stream:

@@ -2,7 +2,7 @@
 
 document                         the JSON documents of status, health and faults
 backup, recovery, restored_keys  those of backups, recoveries and restores
-diagnosis, repair                those of a diagnosis, and of the next steps
+diagnosis, repair, summary       those of a diagnosis, of the next steps, and of the summary
 machine_plan, reconfigured       those of a plan for machines, and of changed settings
 errors, hints                    what has failed, and what the user does next
 capabilities, external           what a supervisor may do, and the refusals for an external etcd

@@ -62,8 +62,13 @@ class Performer:
         self._stops = stops
         self._turns = turns
         self.lock = asyncio.Lock()
-        self.starting: set[str] = set()
+        self.running: list[Step] = []
+        """The steps that are being performed."""
+
+    @property
+    def starting(self) -> set[str]:
         """The members whose start is being performed."""
+        return {each.node for each in self.running if each.action == "start" and each.node}
 
     def has_command(self) -> bool:
         """Whether a command is changing the cluster."""
@@ -109,8 +114,7 @@ class Performer:
         began_ms = events.now_ms()
         snapshot: str | None = None
         failure: ClusterError | None = None
-        starting = [each.node for each in batch if each.action == "start" and each.node]
-        self.starting.update(starting)
+        self.running += batch
         try:
             if batch[0].action == "compact":
                 saved = await _save_history(self._backups)
@@ -126,7 +130,8 @@ class Performer:
         except OSError as error:
             failure = ClusterError(str(error), hint=command("doctor"))
         finally:
-            self.starting.difference_update(starting)
+            for step in batch:
+                self.running.remove(step)
         ms = round(events.now_ms() - began_ms, 3)
         return [self._record(step, now, ms, snapshot, failure) for step in batch]
 

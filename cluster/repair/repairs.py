@@ -5,7 +5,7 @@ from __future__ import annotations
 
 import asyncio
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import cached_property
 from typing import TYPE_CHECKING, Final
@@ -18,10 +18,11 @@ from conclave.cluster.host.reports import DRILLS, LOCK
 from conclave.cluster.management.diagnosis_commands import DiagnosisCommands
 from conclave.cluster.members.commands import Commands
 from conclave.cluster.methods.cluster import PauseRepairs, Repair, ResumeRepairs
-from conclave.cluster.model.document import HealthWarning
+from conclave.cluster.model.document import Event, HealthWarning
 from conclave.cluster.model.errors import ClusterError, Conflict
 from conclave.cluster.model.hints import command
 from conclave.cluster.model.repair import AutoRepairDocument, RepairDocument
+from conclave.cluster.model.summary import SummaryAnswer
 from conclave.cluster.operations.access import Access as JobAccess
 from conclave.cluster.operations.turns import Turns
 from conclave.cluster.repair.stops import Stops
@@ -89,6 +90,13 @@ class Repairs:
 
     def warnings(self) -> list[HealthWarning]:
         return self._unattended.warnings() if self._supervisor.config.auto_repair else []
+
+    def answer(self, events: Sequence[Event]) -> SummaryAnswer:
+        """The repairs in sentences, with those of these events."""
+        from conclave.cluster.summary.repairs import repairs_answer
+
+        automatic = self._unattended.state() if self._supervisor.config.auto_repair else None
+        return repairs_answer(automatic, self._performer.running, events)
 
     def note_transfer(self) -> None:
         if self._supervisor.config.auto_repair:

@@ -41,6 +41,7 @@ from conclave.cluster.repair.plan.hints import Hints
 from conclave.cluster.repair.plan.situation import Situation
 from conclave.cluster.repair.survey import Assessment, Survey
 from conclave.cluster.settings.config import ClusterPaths
+from conclave.cluster.summary.repairs import Automatic, Waiting
 from conclave.cluster.supervisor.supervisor import Supervisor
 from conclave.store.space import free_bytes
 
@@ -76,6 +77,8 @@ class Problem:
     """That of the last turn."""
     pause_s: float = 0.0
     assessed_s: float = -inf
+    obstacle: str | None = None
+    """That which the last assessment has found. Its evidence is fresher than that of `step`."""
     alert: HealthWarning | None = None
     attempted: Step | None = None
     """The step of the last attempt."""
@@ -119,6 +122,9 @@ class Unattended:
         self._has_drill = has_drill
         self._ledger = Ledger.read(self._path)
         self._problems: dict[str, Problem] = {}
+        self._left_alone: list[Step] = []
+        self._saw_drill = False
+        """A drill has kept the last assessment from beginning."""
         self._transferred_s = -inf
         self._tasks: set[asyncio.Task[None]] = set()
         self._has_lock = False
@@ -137,6 +143,32 @@ class Unattended:
             hint = str(command("repair", resume=True).on(self._supervisor.config.name))
             found.append({"code": "repair-paused", "member": None, "text": text, "hint": hint})
         return found
+
+    def state(self) -> Automatic:
+        """What the loop waits for, as of its last turn."""
+        running = {problem_of(each.id) for each in self._performer.running}
+        waiting = [
+            Waiting(each.step, 1e3 * self._left_s(each), self._why_waiting(each))
+            for key, each in self._problems.items()
+            if key not in running and each.alert is None
+            # A slow leader without a successor is only a suspicion.
+            if not (key == LEADERSHIP and each.step.obstacle)
+        ]
+        return Automatic(warnings=self.warnings(), waiting=waiting, left_alone=self._left_alone)
+
+    def _left_s(self, problem: Problem) -> float:
+        """The time until a problem is assessed."""
+        waited_s = problem.since_s + self._wait_s(problem.step)
+        return max(0.0, max(waited_s, problem.assessed_s + problem.pause_s) - time.monotonic())
+
+    def _why_waiting(self, problem: Problem) -> str | None:
+        if self._ledger.is_paused(time.time()):
+            return "automatic repairs are paused"
+        if self._saw_drill and self._is_due(problem):
+            return "a drill is running"
+        if self._is_blocked(problem.step):
+            return "another repair or a command goes first"
+        return problem.step.obstacle or problem.obstacle or self._why_left_to_person(problem.step)
 
     async def pause(self, for_ms: int | None) -> AutoRepairDocument:
         """Returns when no automatic step runs any more."""
@@ -187,6 +219,7 @@ class Unattended:
         """Follow the problems, and begin a repair if one is due. It sends no request itself."""
         known = self._survey.known()
         now_s = time.monotonic()
+        self._left_alone = [each for each in known.steps if each.is_intended]
         self._note_problems(known.steps, now_s)
         self._forget_solved(known.situation, now_s)
         due = []
@@ -234,7 +267,8 @@ class Unattended:
         """Collect fresh evidence; None = nothing may be performed now."""
         # A drill breaks the cluster on purpose, and measures what follows. This check may send
         # a request, so it comes first: the evidence must not age before the step.
-        if await self._has_drill():
+        self._saw_drill = await self._has_drill()
+        if self._saw_drill:
             return None
         found = await self._survey.fresh(may_perform)
         # A person may have paused the repairs meanwhile.
@@ -268,7 +302,7 @@ class Unattended:
         problems = [self._problems[problem_of(each.id)] for each in batch]
         for step, problem in zip(batch, problems, strict=True):
             self._ledger.note_attempt(step, time.time())
-            problem.attempted, problem.may_retry = step, False
+            problem.attempted, problem.may_retry, problem.obstacle = step, False, None
             problem.worst = self._circumstances(problem, now)
         self._ledger.keep(self._path)  # first, because the step may end the supervisor
         results = await self._performer.perform(batch, now, "supervisor")
@@ -486,6 +520,7 @@ class Unattended:
         """Raise the alert of a problem that needs a person, or end it."""
         key = problem_of(problem.step.id)
         step = next((each for each in found.steps if problem_of(each.id) == key), None)
+        problem.obstacle = step.obstacle if step else None
         # The fresh evidence has not confirmed the problem.
         if step is None:
             problem.alert = None

@@ -27,6 +27,46 @@ PROGRAMS = ("chromium-headless-shell", "chromium", "chromium-browser", "google-c
 PATIENCE_MS = 20_000
 """Only ends a hang."""
 SIZE = {"width": 1280, "height": 900}
+MISFITS = r"""() => {
+  const found = [];
+  for (const region of [document.documentElement, ...document.querySelectorAll(".scroll")]) {
+    if (region.scrollWidth > region.clientWidth) found.push(`too wide: ${region.ariaLabel}`);
+  }
+  for (const place of document.querySelectorAll("th, td, .answer, .events .node, .outage")) {
+    const box = place.getBoundingClientRect();
+    if (place.tagName === "TH" && place.closest("table").checkVisibility() && !box.width) {
+      found.push(`hidden: ${place.textContent}`);
+    }
+    const texts = document.createTreeWalker(place, NodeFilter.SHOW_TEXT);
+    for (let text; (text = texts.nextNode()); ) {
+      if (text.parentElement.closest("details")) continue;
+      for (const word of text.data.matchAll(/\S{1,40}(?!\S)/g)) {
+        if (/\S/.test(text.data[word.index - 1] ?? "")) continue; // a path may exceed any line
+        const range = new Range();
+        range.setStart(text, word.index);
+        range.setEnd(text, word.index + word[0].length);
+        const parts = [...range.getClientRects()];
+        if (parts.some((part) => part.top !== parts[0].top)) found.push(`broken: ${word[0]}`);
+        if (parts.some((part) => part.right > box.right + 1)) found.push(`overflows: ${word[0]}`);
+      }
+    }
+  }
+  const ring = document.querySelector(".ring").getBoundingClientRect();
+  for (const node of document.querySelectorAll(".ring .node")) {
+    const [shape, name] = [...node.children].map((part) => part.getBoundingClientRect());
+    if (name.width > shape.width || shape.left < ring.left || shape.right > ring.right) {
+      found.push(`overflows in the picture: ${node.dataset.key}`);
+    }
+  }
+  return found;
+}"""
+
+
+def misfits(page: Page) -> list[str]:
+    """What the view "Cluster" shows badly: tables that scroll sideways, hidden columns, and words
+    that are broken or leave their place."""
+    found: list[str] = page.evaluate(MISFITS)
+    return found
 
 
 def find_browser() -> str:

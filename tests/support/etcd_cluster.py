@@ -44,6 +44,7 @@ class EtcdCluster:
         flags: more flags for each member.
         binary: the etcd to run; "" = as for `conclave up --engine etcd`.
         certificates: for TLS on the client ports.
+        names: of the members; () = m0, m1 and so on.
 
     Raises:
         EtcdUnavailable: no etcd was found.
@@ -56,7 +57,9 @@ class EtcdCluster:
         flags: Sequence[str] = (),
         binary: str = "",
         certificates: ServerCertificates | None = None,
+        names: Sequence[str] = (),
     ) -> None:
+        self._names = names or [f"m{number}" for number in range(size)]
         self._directory = directory
         self._binary = _find(binary).path
         self._flags = list(flags)
@@ -158,9 +161,9 @@ class EtcdCluster:
 
     def _founding_flags(self, member: int) -> list[str]:
         """The flags that a new member and a restored one need."""
-        names = [f"m{number}={url}" for number, url in enumerate(self.peer_urls)]
+        names = [f"{name}={url}" for name, url in zip(self._names, self.peer_urls, strict=True)]
         return [
-            f"--name=m{member}",
+            f"--name={self._names[member]}",
             f"--data-dir={self._directory / f'm{member}'}",
             f"--initial-advertise-peer-urls={self.peer_urls[member]}",
             f"--initial-cluster={','.join(names)}",

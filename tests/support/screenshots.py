@@ -31,7 +31,7 @@ def main() -> None:
     FOLDER.mkdir(exist_ok=True)
     with (
         tempfile.TemporaryDirectory() as directory,
-        running_cluster(Path(directory), "demo") as cluster,
+        running_cluster(Path(directory), "demo", 3, *options(Path(directory))) as cluster,
     ):
         load = fill(cluster)
         screen = asyncio.run(draw_top(cluster))
@@ -48,6 +48,10 @@ def main() -> None:
             guest.close()
 
 
+def options(directory: Path) -> list[str]:
+    return ["--auto-repair", "--backup-every=1h", f"--backup-to={directory / 'backups'}"]
+
+
 def fill(cluster: LiveCluster) -> subprocess.Popen[bytes]:
     """Give the cluster a service, keys and a change of leader. Returns the running load."""
     page = "http://127.0.0.1:{port}/"
@@ -56,6 +60,7 @@ def fill(cluster: LiveCluster) -> subprocess.Popen[bytes]:
     for number in range(3):
         value = f'{{"kind":"Pod","metadata":{{"name":"web-{number}"}}}}'
         cluster.home.done("kv", "put", f"/registry/pods/default/web-{number}", value, "-c", "demo")
+    cluster.home.done("snapshot", "verify", "-c", "demo")
     bench = [*CONCLAVE, "bench", "-c", "demo", "--clients", "3", "--total", "0", "--for", "2m"]
     load = subprocess.Popen(bench, env=cluster.home.environment, stdout=subprocess.DEVNULL)
     idle = cluster.status()["commit"]

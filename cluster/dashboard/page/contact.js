@@ -1,7 +1,7 @@
 // Says whether the page is in contact with the supervisor: in the header, and in a banner if it is not.
 
 import { make, write } from "./dom.js";
-import { clockSeconds } from "./format.js";
+import { clockSeconds, namesOf } from "./format.js";
 
 export function makeContact(session) {
   const [title, text, command] = [make("strong"), make("span"), make("code")];
@@ -12,7 +12,7 @@ export function makeContact(session) {
     const name = status?.cluster ?? "conclave";
     const absence = connected || !feed.problem ? null : explain(feed, session);
     const word = connected ? status.health.state : (absence?.word ?? "connecting");
-    const leader = connected ? `, ${status.leader ? `leader ${status.leader}` : "no leader"}` : "";
+    const leader = connected ? `, ${status.leader ? `leader ${namesOf(status)(status.leader)}` : "no leader"}` : "";
     const header = document.getElementById("connection");
     header.classList.toggle("lost", !connected);
     write(header, `${name}: ${word}${leader}`);

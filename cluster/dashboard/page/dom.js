@@ -34,6 +34,13 @@ export function write(element, text) {
   if (element.textContent !== text) element.textContent = text;
 }
 
+// The same for a sentence. A browser breaks lines after hyphens, but names and options stay whole here.
+export function writeWords(element, text) {
+  if (element.textContent === text) return;
+  const parts = text.split(/(\s+)/).map((part) => (part.includes("-") ? make("span.word", {}, part) : part));
+  element.replaceChildren(...parts);
+}
+
 // Give `parent` one child per item, in this order. Existing children are reused, so that focus and
 // selections are kept. `key(item)` is text; `update(child, item)` writes what changes.
 export function align(parent, items, key, create, update) {

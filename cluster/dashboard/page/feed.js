@@ -1,4 +1,4 @@
-// The cluster's status and permitted actions (four times a second) and its events, from one stream.
+// The cluster's status, permitted actions and summary (four times a second) and its events, from one stream.
 //
 // When the stream ends, it is requested again from the last event on. It is closed while the page is
 // hidden.
@@ -13,6 +13,7 @@ const RETRY_MS = [250, 500, 1000, 2000];
 export class Feed {
   status = null;
   actions = null;
+  summary = null;
   events = []; // oldest first
   connected = false;
   problem = ""; // why not
@@ -64,7 +65,7 @@ export class Feed {
   }
 
   async #read(signal) {
-    const path = `/v1/events?follow=1&status_ms=${STATUS_MS}&since=${this.#seq}`;
+    const path = `/v1/events?follow=1&summary=1&status_ms=${STATUS_MS}&since=${this.#seq}`;
     const unanswered = setTimeout(() => this.#notHeard(), SILENCE_MS);
     const answer = await this.#session.ask(path, { signal }).finally(() => clearTimeout(unanswered));
     const reader = answer.body.pipeThrough(new TextDecoderStream()).getReader();
@@ -88,7 +89,7 @@ export class Feed {
   #take(event) {
     if (event.type === "snapshot") {
       if (event.status.supervisor.pid !== this.status?.supervisor.pid) this.ending = null;
-      Object.assign(this, { status: event.status, actions: event.actions, connected: true, isGone: false, heardAt: Date.now() });
+      Object.assign(this, { status: event.status, actions: event.actions, summary: event.summary, connected: true, isGone: false, heardAt: Date.now() });
       this.#failures = 0;
       if (!this.#seq) this.#catchUp(event.seq).catch(() => {}); // the list says that events are missing
       this.#seq = Math.max(this.#seq, event.seq);

@@ -56,3 +56,27 @@ export const sinceBegin = (value) => `${(value / 1000).toFixed(3)} s`;
 
 // A log with local times at the beginnings of its lines.
 export const localLog = (text) => text.replace(/^\d{4}-\d\d-\d\dT[\d:.]+Z/gm, clock);
+
+// From each member's name to one of at most `charsMax` characters, which still differs from the others.
+// The domain goes first: ip-10-0-1-21.ec2.internal becomes ip-10-0-1-21.
+export function shortNames(names, charsMax) {
+  const areDistinct = (words) => new Set(words).size === words.length;
+  const hasLong = names.some((name) => name.length > charsMax);
+  const hosts = names.map((name) => (hasLong && !/^[\d.]+$/.test(name) ? name.split(".")[0] : name));
+  const whole = areDistinct(hosts) ? hosts : names;
+  const sharedWith = (name) => Math.max(0, ...whole.filter((other) => other !== name).map((other) => [...name].findIndex((letter, at) => letter !== other[at])));
+  const cuts = [
+    (name) => `…${name.slice(-charsMax).replace(/^.[^-._]*[-._](?=.{4})|^./, "")}`,
+    (name) => `${name.slice(0, charsMax - 1)}…`,
+    (name) => `…${name.slice(Math.max(0, sharedWith(name) - 4)).slice(0, charsMax - 2)}…`,
+    (name, at) => `${name.slice(0, charsMax - 4)}…#${at + 1}`,
+  ];
+  const short = cuts.map((cut) => whole.map((name, at) => (name.length > charsMax ? cut(name, at) : name))).find(areDistinct);
+  return new Map(names.map((name, at) => [name, short[at]]));
+}
+
+// A function that shortens the names of a status's nodes, and leaves other names as they are.
+export function namesOf({ nodes }, charsMax = 16) {
+  const short = shortNames(nodes.map((node) => node.name), charsMax);
+  return (name) => short.get(name) ?? name;
+}

@@ -15,7 +15,7 @@ from conclave.cluster.model.service_settings.settings import Check, ServiceSetti
 from conclave.tools.drill.report.document import Report
 from conclave.tools.drill.view.directory import write_report
 from tests.e2e.conftest import ENGINES, STABLE_LEADER
-from tests.support.browser import running_browser, visit
+from tests.support.browser import misfits, running_browser, visit
 from tests.support.drill_report import leader_kill, split_vote
 from tests.support.live_cluster import DEADLINE_S, LiveCluster
 
@@ -24,10 +24,6 @@ pytestmark = pytest.mark.e2e
 expect.set_options(timeout=1_000 * DEADLINE_S)
 HEALTH_AND_LOG = """[...document.querySelectorAll("table.nodes tbody tr")]
     .map((row) => [row.cells[3].textContent, row.cells[4].textContent])"""
-WIDE_TABLES = """[...document.querySelectorAll(".scroll")]
-    .filter((region) => region.scrollWidth > region.clientWidth)
-    .map((region) => region.ariaLabel)"""
-"""Regions that have to be scrolled sideways."""
 
 
 @pytest.fixture(scope="module")
@@ -61,19 +57,18 @@ def test_page_shows_the_leader_and_follows_when_it_is_killed(
     expect(page.locator(".outage .story")).to_have_text(cost)
 
 
-def test_page_shows_the_health_first_and_none_without_contact(
-    page: Page, cluster: LiveCluster
-) -> None:
-    health, follower = page.locator("#view > :first-child"), cluster.followers[0]
-    expect(health).to_have_text("healthy, tolerates 1 failure")
+def test_page_shows_the_health_and_none_without_contact(page: Page, cluster: LiveCluster) -> None:
+    health, follower = page.get_by_role("group", name="Health"), cluster.followers[0]
+    expect(health.locator("strong")).to_have_text("healthy, tolerates 1 failure")
 
     cluster.client.pause([follower])
-    expect(health).to_have_text(f"degraded, tolerates no failures{follower} is paused")
+    expect(health).to_contain_text(f"degraded, tolerates no failures{follower} is paused")
 
     supervisor = cluster.status()["supervisor"]["pid"]
     os.kill(supervisor, signal.SIGSTOP)
     try:
-        expect(health).to_have_text("health unknown")
+        expect(page.locator(".answer strong")).to_have_text(["unknown"] * 3)
+        expect(page.locator(".answer li")).to_have_count(0)
         expect(page.locator(".contact")).to_contain_text("Everything below is from")
         expect(page.get_by_role("button", name=f"Resume {follower}")).to_be_disabled()
     finally:
@@ -114,7 +109,7 @@ def test_service_is_shown_with_its_outage(page: Page, cluster: LiveCluster) -> N
     try:
         expect(table).to_contain_text("exit code 1")
         expect(page.locator(".ring .program")).to_contain_text("no response for")
-        assert page.evaluate(WIDE_TABLES) == []
+        assert misfits(page) == []
         page.get_by_role("button", name="Kill idle").click()
         expect(page.locator("table.services tr[data-state=exited] th")).to_have_text("idle")
     finally:

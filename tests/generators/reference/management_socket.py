@@ -24,12 +24,22 @@ from conclave.cluster.model import (
     repair,
     restored_keys,
 )
+from conclave.cluster.model import summary as summary_model
 from conclave.cluster.model.capabilities import MAINTAINED, OBSERVED, OWN, TARGET, Capabilities
 from conclave.cluster.model.service_settings import settings as service_settings
 from tests.generators.reference.json_type import json_type
 from tests.generators.reference.markdown import code, field_texts, summary, table
 
-MODULES = (backup, diagnosis, document, machine_plan, recovery, repair, restored_keys)
+MODULES = (
+    backup,
+    diagnosis,
+    document,
+    machine_plan,
+    recovery,
+    repair,
+    restored_keys,
+    summary_model,
+)
 MODULES += (service_settings, methods)
 """Those with documents."""
 HEAD = """\
@@ -60,6 +70,8 @@ ROUTES: Mapping[str, str] = {
     "/v1/nodes/{name}": "one node: [NodeDocument](#nodedocument)",
     "/v1/nodes/{name}/log": "the last lines of its log, as text",
     "/v1/actions": "the permitted actions: [ActionsDocument](#actionsdocument)",
+    "/v1/summary": "the health, the backups and the repairs in sentences: "
+    "[SummaryDocument](#summarydocument)",
     "/v1/faults": "the active faults: [FaultsDocument](#faultsdocument)",
     "/v1/history": "all leaders: [HistoryDocument](#historydocument)",
     "/v1/events": "[events](#events), one JSON document per line",
@@ -89,6 +101,7 @@ QUERY = {
     "follow=1": "Keep the connection open and send new events. The first line is a snapshot: the "
     "status, the permitted actions, and the `seq` of the last event in it.",
     "status_ms=N": "With `follow=1`: repeat the snapshot every N ms, at least 100.",
+    "summary=1": "With `follow=1`: each snapshot also has the `summary`.",
 }
 EVENTS_REST = """\
 `seq` increases by one, across restarts too. `t_ms` counts from the start of the supervisor. A
@@ -210,6 +223,7 @@ DOCUMENTS = (
     document.ServiceDocument,
     document.AnswersDocument,
     document.ActionsDocument,
+    summary_model.SummaryDocument,
     document.FaultsDocument,
     document.LeaderDocument,
     document.HistoryDocument,

@@ -11,13 +11,13 @@ from itertools import pairwise
 from rich.text import Text
 
 from conclave.cluster.model.document import Event, NodeDocument, Sample, StatusDocument
+from conclave.cluster.summary.health import verdict
 from conclave.tools.terminal.view.event_view import colour_of, facts_of, parse_time
 from conclave.tools.terminal.view.health_view import (
     HEALTH_COLOURS,
     quorum_text,
     reason_lines,
     state_text,
-    verdict,
     warning_lines,
 )
 from conclave.tools.terminal.view.status_view import NONE, index, number
@@ -35,7 +35,8 @@ def headline(status: StatusDocument) -> Text:
     health = status["health"]
     text = Text(no_wrap=True, overflow="ellipsis")
     text.append(f"{printable(status['cluster'])}  ", "bold")
-    text.append(f"{verdict(health)}  ", f"bold {HEALTH_COLOURS.get(health['state'], '')}")
+    colour = HEALTH_COLOURS.get(health["state"], "")
+    text.append(f"{printable(verdict(health))}  ", f"bold {colour}")
     text.append(state_text(status["state"]), "" if status["state"] == "READY" else "bold red")
     text.append(f"  {quorum_text(status['quorum'])}\n")
     parts = [

@@ -7,9 +7,9 @@ from itertools import groupby
 from typing import TYPE_CHECKING
 
 from conclave.cluster.model.hints import command
+from conclave.cluster.summary.health import known_causes, next_step, symptoms_last, verdict
 from conclave.tools.terminal.view.colour import PLAIN, Paint
 from conclave.tools.terminal.view.table import printable
-from conclave.wording import noun_for
 
 if TYPE_CHECKING:
     from conclave.cluster.model.document import HealthDocument, HealthReason, HealthWarning, Quorum
@@ -21,7 +21,8 @@ def health_lines(health: HealthDocument, paint: Paint = PLAIN) -> list[str]:
     """The output of `conclave health`: the reasons, their causes, the next steps, the warnings."""
     name = paint(printable(health["cluster"]), "bold")
     lines = [f"{name}  {painted_verdict(health, paint)}", *reason_lines(health)]
-    lines += [*_cause_lines(health), *hint_lines(health)]
+    lines += [f"  cause: {printable(each['summary'])}" for each in known_causes(health)]
+    lines += hint_lines(health)
     warnings = health["warnings"]
     for hint, group in groupby(warnings, key=lambda each: each.get("hint")):
         lines += [paint(_warning_line(each), "yellow") for each in group]
@@ -31,8 +32,7 @@ def health_lines(health: HealthDocument, paint: Paint = PLAIN) -> list[str]:
 
 def hint_lines(health: HealthDocument) -> list[str]:
     """The next steps of the reasons, each once. Those for mere symptoms come last."""
-    reasons = sorted(_own_reasons(health), key=lambda each: each.get("symptom", False))
-    hints = (e["hint"] for e in reasons if "hint" in e and not e["text"].endswith(e["hint"]))
+    hints = filter(None, map(next_step, symptoms_last(_own_reasons(health))))
     return [f"  try: {printable(hint)}" for hint in dict.fromkeys(hints)]
 
 
@@ -56,30 +56,10 @@ def _own_reasons(health: HealthDocument) -> list[HealthReason]:
     return [each for each in health["reasons"] if each["code"] != "warning"]
 
 
-def _cause_lines(health: HealthDocument) -> list[str]:
-    """A member that is down or paused is among the reasons already."""
-    named = {each["member"] for each in health["reasons"] if each["code"] in ("down", "paused")}
-    return [
-        f"  cause: {printable(each['summary'])}"
-        for each in health.get("causes", ())
-        if each["cause"] != "undecided" and not (each["cause"] == "down" and each["node"] in named)
-    ]
-
-
-def verdict(health: HealthDocument) -> str:
-    """`healthy, tolerates 1 failure`."""
-    state, count = printable(health["state"]), health["may_fail"]
-    if state == "unavailable":
-        return state
-    if "refusal" in health:
-        return f"{state}, {printable(health['refusal'])}"
-    return f"{state}, tolerates {count or 'no'} {noun_for(count, 'failure')}"
-
-
 def painted_verdict(health: HealthDocument, paint: Paint) -> str:
     """The verdict in the colour of its state."""
     colour = "red" if "refusal" in health else HEALTH_COLOURS.get(health["state"], "")
-    return paint(verdict(health), colour, "bold")
+    return paint(printable(verdict(health)), colour, "bold")
 
 
 def reason_lines(health: HealthDocument) -> list[str]:

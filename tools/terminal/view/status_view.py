@@ -6,7 +6,6 @@ index is shown with its age.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, TypeAlias
 
@@ -31,6 +30,7 @@ from conclave.wording import (
     counted,
     format_bytes,
     format_duration,
+    format_interval,
     format_measured,
     format_together,
 )
@@ -110,7 +110,7 @@ def backup_lines(document: StatusDocument, paint: Paint) -> list[str]:
         last = f"{age}, revision {newest['revision']}"
     if backups["overdue"]:
         last = f"{paint('OVERDUE', 'red')}, {last}"
-    every = re.sub(r"(?<=[dhm])0+[hms]$", "", format_duration(backups["every_ms"]))
+    every = format_interval(backups["every_ms"])
     directory = printable(backups["directory"])
     lines = [f"backup: {last}, every {every} to {directory}"]
     if newest and (lag_ms := backups["lag_ms"]):

@@ -1,6 +1,9 @@
 // The present causes, such as a slow disk, in the words of `conclave diagnose`.
 
-import { align, make, write } from "../dom.js";
+import { align, make, writeWords } from "../dom.js";
+import { makeFold, writeFold } from "../fold.js";
+
+const CHARS_MAX = 400;
 
 export function makeCauses() {
   const element = make("ul.causes", { "aria-label": "Causes", hidden: true });
@@ -9,7 +12,7 @@ export function makeCauses() {
     const causes = (connected && status.causes) || [];
     element.hidden = !causes.length;
     const key = ({ cause, node, details }) => `${cause} ${node} ${details.link}`;
-    align(element, causes, key, () => make("li", {}, make("strong"), make("p"), make("p.note")), update);
+    align(element, causes, key, () => make("li", {}, make("strong"), makeFold(), make("p.note")), update);
   }
 
   return { element, redraw };
@@ -17,5 +20,7 @@ export function makeCauses() {
 
 function update(item, { cause, summary, text, next }) {
   item.dataset.cause = cause;
-  [summary, text, next && `next: ${next}`].forEach((words, place) => write(item.children[place], words));
+  writeWords(item.children[0], summary);
+  writeFold(item.children[1], text, CHARS_MAX);
+  writeWords(item.children[2], next && `next: ${next}`);
 }

@@ -5,12 +5,13 @@
 // lines, and `describe` returns a text for screen readers.
 
 import { make } from "../dom.js";
-import { count, milliseconds } from "../format.js";
+import { count, milliseconds, shortNames } from "../format.js";
 import { keepLive } from "../live.js";
 import { colour, drawMark, makePlot } from "./plot.js";
 
 const KEPT_MS = 900_000;
 const ASK_MS = 1000;
+const NAME_CHARS_MAX = 16;
 const HEAT_MS = [0.2, 0.5, 1, 2, 5, 10, 20, 50]; // above each bound a stronger colour
 
 const opacityOf = (level) => (1 + level) / (1 + HEAT_MS.length);
@@ -48,7 +49,7 @@ function worst(sample, field) {
 }
 
 export function makeCharts({ session }) {
-  const heat = { ...HEARTBEATS, rows: () => linksOf(samples), paint: (area) => [drawHeat, markElections].forEach((draw) => draw(area, samples)) };
+  const heat = { ...HEARTBEATS, rows: () => labelsOf(linksOf(samples)), paint: (area) => [drawHeat, markElections].forEach((draw) => draw(area, samples)) };
   const charts = [RATE, WRITES].map((chart) => ({ ...chart, paint: (area) => markElections(area, samples) })).concat(heat);
   const plots = charts.map(makePlot);
   const element = make("div.charts", {}, ...plots.map((plot) => plot.element));
@@ -99,6 +100,12 @@ export function makeCharts({ session }) {
 // Links with heartbeats, from bottom to top.
 function linksOf(samples) {
   return [...new Set(samples.flatMap((sample) => Object.keys(sample.links)))].sort().reverse();
+}
+
+function labelsOf(links) {
+  const ends = links.map((link) => link.split(":"));
+  const short = shortNames([...new Set(ends.flat())], NAME_CHARS_MAX);
+  return ends.map((names) => names.map((name) => short.get(name)).join(" → "));
 }
 
 function drawHeat({ context, top, height, x }, samples) {

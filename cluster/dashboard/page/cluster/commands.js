@@ -20,13 +20,15 @@ export function nodeButtons(name, context) {
     const params = await askSlow(name, permitted());
     if (params) act(context, "slow", { nodes: [name], ...params }, `Slow ${name}`);
   }, "Slow…");
+  const isolate = button("Isolate", () => act(context, "partition", { groups: [[name]] }, `Isolate ${name}`));
+  const all = [...buttons, ["isolate", isolate]];
 
   function update() {
     const now = permitted();
-    for (const [method, each] of buttons) [each.hidden, each.disabled] = [!(method in now), !now[method]];
+    for (const [method, each] of all) [each.hidden, each.disabled] = [!(method in now), !now[method]];
     slow.hidden = !maySlow(now);
   }
-  return { element: make("div.verbs", { role: "group", "aria-label": `Actions for ${name}` }, buttons.map(([, each]) => each), slow), update };
+  return { element: make("div.verbs", { role: "group", "aria-label": `Actions for ${name}` }, buttons.map(([, each]) => each), slow, isolate), update };
 }
 
 // Call a command and show its result.

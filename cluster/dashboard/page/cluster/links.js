@@ -5,7 +5,7 @@
 
 import { act } from "./commands.js";
 import { align, make, scroll, write } from "../dom.js";
-import { milliseconds } from "../format.js";
+import { milliseconds, namesOf } from "../format.js";
 import { CLIENT, faultyLinks, heartbeats } from "../picture/link_state.js";
 
 export function makeLinks(context) {
@@ -40,9 +40,12 @@ export function makeLinks(context) {
     };
     const ends = [...names, ...[...status.services.map((service) => service.name), CLIENT].filter((name) => subjects[name]?.link)];
     write(advice, `Recent heartbeat round-trip times, median / p99.${refused.link ? "" : " Click a link to cut it, and again to heal it."}`);
+    const short = namesOf(status);
     table.style.setProperty("--columns", names.length);
-    align(head, ["from \\ to", ...names], (name) => name, () => make("th", { scope: "col" }), write);
-    align(body, ends, (name) => name, (name) => make("tr", {}, make("th", { scope: "row", "data-key": name }, name)), (row, from) => {
+    for (const [property, list] of [["--from-chars", ends], ["--to-chars", names]]) table.style.setProperty(property, Math.max(0, ...list.map((name) => short(name).length)));
+    align(head, ["from \\ to", ...names], (name) => name, (name) => make("th", { scope: "col", title: name }), (item, name) => write(item, short(name)));
+    align(body, ends, (name) => name, (name) => make("tr", {}, make("th", { scope: "row", "data-key": name, title: name })), (row, from) => {
+      write(row.firstChild, short(from));
       const cells = names.map((to) => ({ key: `${from}:${to}`, from, to, targets: targetsOf(from, to, names) }));
       align(row, [{ key: from }, ...cells], (item) => item.key, cell, (item, link) => link.to && fill(item, link));
     });

@@ -1,11 +1,12 @@
 // The table of nodes: role, state, position in the log, figures and actions.
 
 import { align, make, scroll, write } from "../dom.js";
-import { bytes, count, milliseconds, percent } from "../format.js";
+import { bytes, count, milliseconds, namesOf, percent } from "../format.js";
 import { nodeButtons } from "./commands.js";
 import { faultsOf, showFaults } from "./faults.js";
 
 const TITLES = ["Node", "Role", "State", "Health", "Log", "Write p99", "Fsync p99", "CPU", "Memory", "Actions"];
+const [NAME_CHARS_MAX, NAME_CHARS_BESIDE_FAULTS] = [26, 10]; // the buttons of faults need the room
 const WINDOW_MIN = 20;  // minimum range of the bars, in entries
 
 export function makeNodes(context, select) {
@@ -16,15 +17,16 @@ export function makeNodes(context, select) {
   function create(node) {
     const verbs = nodeButtons(node.name, context);
     buttons.set(node.name, verbs);
-    const name = make("button.name", { type: "button", onclick: () => select(node.name) }, node.name);
+    const name = make("button.name", { type: "button", title: node.name, "aria-label": node.name, onclick: () => select(node.name) });
     const bar = make("span.log", { role: "img" }, make("span.applied"), make("span.committed"));
     const cells = TITLES.slice(1, -1).map((title) => title === "State" ? make("td.state", {}, make("span"), make("div")) : make("td", {}, title === "Log" && [bar, make("div.index")]));
     return make("tr", {}, make("th", { scope: "row" }, name), cells, make("td", {}, verbs.element));
   }
 
-  function update(row, { node, faults, first, last }) {
-    const [, role, state, health, log, writes, syncs, cpu, memory] = row.cells;
+  function update(row, { node, label, faults, first, last }) {
+    const [name, role, state, health, log, writes, syncs, cpu, memory] = row.cells;
     const running = node.state === "running";
+    write(name.firstChild, label);
     row.dataset.role = running ? node.role : "";
     row.dataset.state = node.state;
     write(role, running ? node.role : "-");  // the last one it had is not true any more
@@ -42,11 +44,13 @@ export function makeNodes(context, select) {
     buttons.get(node.name).update();
   }
 
-  function redraw(status) {
+  function redraw(status, isolated) {
     const known = status.nodes.filter(isBehind).map((node) => node.applied);
     const last = Math.max(status.commit, 1);
     const first = Math.min(last - WINDOW_MIN, ...known);
-    const items = status.nodes.map((node) => ({ node, faults: faultsOf(status, node.name), first, last }));
+    const hasFaults = status.nodes.some(({ name }) => "kill" in (context.feed.actions.subjects[name] ?? {}));
+    const short = namesOf(status, hasFaults ? NAME_CHARS_BESIDE_FAULTS : NAME_CHARS_MAX);
+    const items = status.nodes.map((node) => ({ node, label: short(node.name), faults: faultsOf(status, node.name, isolated), first, last }));
     align(body, items, ({ node }) => node.name, ({ node }) => create(node), update);
   }
 

@@ -1,10 +1,12 @@
 // One node in detail: process, view of the cluster, settings, end of the log.
 
 import { align, make, scroll, write } from "../dom.js";
+import { makeFold, writeFold } from "../fold.js";
 import { bytes, count, duration, localLog, milliseconds, percent } from "../format.js";
 import { keepLive } from "../live.js";
 
 const LOG_MS = 1000;
+const CHARS_MAX = 100;
 const FACTS = [
   ["Client endpoint", (node) => node.client],
   ["Member ID", (node) => node.id],
@@ -22,14 +24,16 @@ const FACTS = [
   ["Age of metrics", (node) => milliseconds(node.age_ms)],
 ];
 
-export function makePanel({ session }, name, onclose) {
+export function makePanel({ session, feed }, name, onclose) {
   const facts = make("dl.facts");
   const settings = make("dl.facts");
   const log = make("pre");
-  const live = keepLive(scroll(`Log of ${name}`, log), LOG_MS, readLog);
+  const refusal = feed.actions.refused.logs;
+  const live = refusal ? null : keepLive(scroll(`Log of ${name}`, log), LOG_MS, readLog);
+  const source = refusal ? [`${refusal.message}. Try: ${refusal.hint}`] : ["For earlier lines, run ", make("code", {}, session.command(`logs ${name}`)), "."];
 
   function list(place, rows) {
-    align(place, rows, ([title]) => title, ([title]) => make("div", {}, make("dt", {}, title), make("dd")), (row, [, value]) => write(row.lastElementChild, `${value}`));
+    align(place, rows, ([title]) => title, ([title]) => make("div", {}, make("dt", {}, title), make("dd", {}, makeFold())), (row, [, value]) => writeFold(row.lastChild.firstChild, `${value}`, CHARS_MAX));
   }
 
   async function readLog() {
@@ -50,10 +54,10 @@ export function makePanel({ session }, name, onclose) {
     { "aria-label": `Node ${name}` },
     make("h2", {}, `Node ${name} `, make("button", { type: "button", onclick: onclose }, "Close")),
     facts,
-    make("h3", {}, "End of the log"),
-    make("p.note", {}, "For earlier lines, run ", make("code", {}, session.command(`logs ${name}`)), "."),
-    live.element,
+    make("h3", {}, live ? "End of the log" : "Log"),
+    make("p.note", {}, source),
+    live?.element,
     make("details", {}, make("summary", {}, "Settings"), settings),
   );
-  return { element, redraw, close: live.close };
+  return { element, redraw, close: () => live?.close() };
 }

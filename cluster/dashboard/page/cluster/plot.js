@@ -11,8 +11,9 @@
 import { make, write } from "../dom.js";
 import { clockSeconds, count } from "../format.js";
 
-const HEIGHT = 150;
-const LEFT = 72;
+const HEIGHT_MIN = 150;
+const ROW = 14; // the least height of a band, which its name needs
+const LEFT_MIN = 72;
 const RIGHT = 6;
 const TOP = 6;
 const BOTTOM = 20;
@@ -32,6 +33,7 @@ export function makePlot({ title, lines, scale = [], rows, paint = () => {} }) {
   const element = make("figure", {}, make("figcaption", {}, title), canvas, legend);
   let times = [];
   let columns = [];
+  let left = LEFT_MIN;
 
   function show(newTimes, newColumns, description) {
     times = newTimes;
@@ -41,25 +43,30 @@ export function makePlot({ title, lines, scale = [], rows, paint = () => {} }) {
   }
 
   const first = () => Math.min(times[0], times.at(-1) - SHOWN_MIN_S);
-  const innerWidth = () => element.clientWidth - LEFT - RIGHT;
-  const timeAt = (x) => first() + ((x - LEFT) / innerWidth()) * (times.at(-1) - first());
+  const innerWidth = () => element.clientWidth - left - RIGHT;
+  const timeAt = (x) => first() + ((x - left) / innerWidth()) * (times.at(-1) - first());
 
   function redraw() {
-    if (times.length < 2 || innerWidth() <= 0) return;
-    const [width, height] = [innerWidth(), HEIGHT - TOP - BOTTOM];
     const names = rows?.();
+    const context = canvas.getContext("2d");
+    const font = (context.font = `12px ${getComputedStyle(element).fontFamily}`);
+    const widest = Math.max(0, ...(names ?? []).map((name) => context.measureText(name).width));
+    left = Math.max(LEFT_MIN, Math.min(widest + 10, element.clientWidth / 2));
+    if (times.length < 2 || innerWidth() <= 0) return;
+    const [width, height] = [innerWidth(), Math.max(HEIGHT_MIN - TOP - BOTTOM, ROW * (names?.length ?? 0))];
     const top = names ? Math.max(1, names.length) : 1.1 * Math.max(1, ...columns.flat());
     const begin = first();
-    const context = canvas.getContext("2d");
     canvas.width = element.clientWidth * devicePixelRatio;
-    canvas.height = HEIGHT * devicePixelRatio;
+    canvas.height = (TOP + height + BOTTOM) * devicePixelRatio;
+    canvas.style.height = `${TOP + height + BOTTOM}px`;
     context.scale(devicePixelRatio, devicePixelRatio);
-    context.font = `12px ${getComputedStyle(element).fontFamily}`;
+    context.font = font; // a change of the size resets it
     const area = {
       context,
+      left,
       top: TOP,
       height,
-      x: (time) => LEFT + ((time - begin) / (times.at(-1) - begin)) * width,
+      x: (time) => left + ((time - begin) / (times.at(-1) - begin)) * width,
       y: (value) => TOP + height - (value / top) * height,
     };
     paint(area);
@@ -110,26 +117,26 @@ function numbers(top) {
   return Array.from({ length: Math.floor(top / step) + 1 }, (_, at) => [at * step, count(at * step)]);
 }
 
-function drawValues({ context, y }, width, labels, withGrid) {
+function drawValues({ context, left, y }, width, labels, withGrid) {
   const [muted, line] = [colour("--muted"), colour("--line")];
   context.textAlign = "right";
   context.textBaseline = "middle";
   for (const [value, text] of labels) {
     context.fillStyle = muted;
-    context.fillText(text, LEFT - 8, y(value), LEFT - 8);
+    context.fillText(text, left - 8, y(value), left - 8);
     context.fillStyle = line;
-    if (withGrid) context.fillRect(LEFT, Math.round(y(value)), width, 1);
+    if (withGrid) context.fillRect(left, Math.round(y(value)), width, 1);
   }
 }
 
-function drawTimes({ context, x }, width, begin, end) {
+function drawTimes({ context, left, height, x }, width, begin, end) {
   const fits = (step) => (step * width) / (end - begin) >= TIME_WIDTH;
   const step = TIME_STEPS_S.find(fits) ?? TIME_STEPS_S.at(-1);
   context.textAlign = "center";
   context.textBaseline = "bottom";
   context.fillStyle = colour("--muted");
   for (let time = Math.ceil(begin / step) * step; time <= end; time += step) {
-    if (x(time) + TIME_WIDTH / 2 < LEFT + width + RIGHT) context.fillText(clockSeconds(time * 1000), x(time), HEIGHT);
+    if (x(time) + TIME_WIDTH / 2 < left + width + RIGHT) context.fillText(clockSeconds(time * 1000), x(time), TOP + height + BOTTOM);
   }
 }
 

@@ -1,11 +1,13 @@
 // The table of services: programs of the user beside the nodes, and what their users noticed.
 
 import { align, make, scroll, section, write } from "../dom.js";
+import { makeFold, writeFold } from "../fold.js";
 import { duration } from "../format.js";
 import { nodeButtons } from "./commands.js";
 import { faultsOf, showFaults } from "./faults.js";
 
 const TITLES = ["Service", "State", "Port", "Probe", "Unavailable", "Longest outage", "Actions"];
+const ERROR_CHARS_MAX = 110;
 
 export function makeServices(context) {
   const body = make("tbody");
@@ -35,16 +37,22 @@ export function makeServices(context) {
 
   function redraw(status) {
     element.hidden = !status.services.length;
-    align(body, status.services, (service) => service.name, create, (row, service) => update(row, service, status));
+    // The probe of replicas is in the row of their group.
+    const rows = [...status.groups, ...status.services].flatMap((service) => [{ service }, ...(probeText(service) === "failing" ? [{ service, isError: true }] : [])]);
+    const key = ({ service, isError }) => (isError ? `error of ${service.name}` : service.name);
+    const fill = (row, { service, isError }) => (isError ? writeFold(row.querySelector(".fold"), service.outages.at(-1).error, ERROR_CHARS_MAX) : update(row, service, status));
+    align(body, rows, key, ({ service, isError }) => (isError ? makeErrorRow() : create(service)), fill);
   }
 
   return { element, redraw };
 }
 
-function probeText({ available, probes, outages }) {
+const makeErrorRow = () => make("tr.error", {}, make("td", { colspan: TITLES.length, "data-kind": "bad" }, makeFold()));
+
+function probeText({ available, probes }) {
   if (available === null) return "none";
   if (!probes) return "not yet";
-  return available ? "ok" : outages.at(-1).error;
+  return available ? "ok" : "failing";
 }
 
 // State and availability in a few words. `now_ms` is on the clock of events.

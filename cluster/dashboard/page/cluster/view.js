@@ -1,20 +1,20 @@
-// The view "Cluster": the health, the last outage, faults, nodes, causes, links, events and charts.
+// The view "Cluster": the summary, the last outage, faults, nodes, causes, links, events and charts.
 //
 // A stopped cluster has no state, so only its events stay.
 
 import { make, section, write } from "../dom.js";
-import { count, duration } from "../format.js";
+import { count, duration, namesOf } from "../format.js";
 import { makeRing } from "../picture/ring.js";
 import { makeCauses } from "./causes.js";
 import { makeCharts } from "./charts.js";
 import { makeEvents } from "./events.js";
 import { makeFaults } from "./faults.js";
-import { makeHealth } from "./health.js";
 import { makeLinks } from "./links.js";
 import { makeNodes } from "./nodes.js";
 import { makeOutage } from "./outage.js";
 import { makePanel } from "./panel.js";
 import { makeServices } from "./services.js";
+import { makeSummary } from "./summary.js";
 
 const LEGEND = { heartbeat: "heartbeats", impaired: "slow or lossy", cut: "cut" };
 
@@ -23,7 +23,7 @@ export function open(place, context) {
   const details = make("div");
   const legend = make("p.legend", {}, Object.entries(LEGEND).map(([kind, text]) => make("span", { "data-kind": kind }, text)));
   const [ring, links, charts, events] = [makeRing(), makeLinks(context), makeCharts(context), makeEvents(context)];
-  const [health, causes, outage, faults] = [makeHealth(), makeCauses(), makeOutage(context), makeFaults(context)];
+  const [summary, causes, outage, faults] = [makeSummary(), makeCauses(), makeOutage(context), makeFaults(context)];
   const nodes = makeNodes(context, select);
   const services = makeServices(context);
   const story = section("story", "Events", events.element);
@@ -45,17 +45,17 @@ export function open(place, context) {
     if (whole === isWhole) return;
     isWhole = whole;
     if (whole) beside.append(story);
-    place.replaceChildren(...(whole ? [health.element, headline, outage.element, faults.element, overview, details, beside, trend] : [story]));
+    place.replaceChildren(...(whole ? [summary.element, outage.element, headline, faults.element, overview, details, beside, trend] : [story]));
   }
 
   const unsubscribe = context.feed.subscribe((feed) => {
     arrange(Boolean(feed.status) && !feed.isGone);
     events.redraw(feed);
     if (!isWhole) return;
-    health.redraw(feed);
+    summary.redraw(feed);
     causes.redraw(feed);
     write(headline, sentence(feed.status));
-    for (const part of [outage, faults, ring, nodes, services, links, charts, panel]) part?.redraw(feed.status);
+    for (const part of [outage, faults, ring, nodes, services, links, charts, panel]) part?.redraw(feed.status, feed.actions.isolated);
   });
   return () => {
     unsubscribe();
@@ -68,10 +68,10 @@ function sentence(status) {
   const { quorum, elections } = status;
   const hasSeenLeader = status.leader || status.leaderless_ms;
   return [
-    `${status.leader ?? "no node"} is the leader${status.term ? ` in term ${count(status.term)}` : ""}`,
+    `${namesOf(status)(status.leader) ?? "no node"} is the leader${status.term ? ` in term ${count(status.term)}` : ""}`,
     `${quorum.up} of ${quorum.voters} voters up, ${quorum.needed} needed`,
     status.commit && `${count(status.commit)} entries committed`,
     hasSeenLeader && `${elections} ${elections === 1 ? "election" : "elections"}, ${duration(status.leaderless_ms)} without a leader`,
-    `up for ${duration(status.uptime_ms)}`,
+    `${status.connection ? "observed" : "up"} for ${duration(status.uptime_ms)}`,
   ].filter(Boolean).join(" · ");
 }

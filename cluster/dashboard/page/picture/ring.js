@@ -14,12 +14,13 @@ export function makeRing() {
   const [lines, nodes, programs] = [draw("g"), draw("g"), draw("g")];
   const element = draw("svg.ring", { role: "img" }, lines, nodes, programs);
 
-  function redraw(status) {
+  // `isolated` is as in the permitted actions.
+  function redraw(status, isolated = {}) {
     const beside = programsOf(status);
-    const links = linksOf(status);
+    const links = linksOf(status, isolated);
     const picture = arrange(status.nodes.map((node) => node.name), beside.map((program) => program.name));
     element.setAttribute("viewBox", picture.viewBox);
-    align(nodes, status.nodes, (node) => node.name, makeNode, (group, node) => showNode(group, node, picture, faultsOf(status, node.name).map((fault) => fault.text)));
+    align(nodes, status.nodes, (node) => node.name, makeNode, (group, node) => showNode(group, node, picture, faultsOf(status, node.name, isolated).map((fault) => fault.text)));
     align(programs, beside, (program) => program.name, makeProgram, (group, program) => showProgram(group, program, picture));
     align(lines, links, (link) => `${link.one}:${link.other}`, makeLink, (group, link) => showLink(group, link, picture));
     element.setAttribute("aria-label", describe(status, beside));
@@ -39,8 +40,8 @@ function programsOf({ nodes, services, faults, uptime_ms }) {
   ];
 }
 
-// One line for both directions of a link.
-function linksOf(status) {
+// One line for both directions of a link. An isolated node has one label for all of its links.
+function linksOf(status, isolated) {
   const names = status.nodes.map((node) => node.name);
   const [faults, trips] = [faultyLinks(status), heartbeats(status)];
   const between = names.flatMap((one, at) => names.slice(at + 1).map((other) => `${one}:${other}`));
@@ -51,7 +52,8 @@ function linksOf(status) {
     const wrong = targets.filter((target) => faults.has(target)).map((target) => [target, faults.get(target)]);
     const trip = targets.map((target) => trips.get(target)).find(Boolean);
     const state = wrong.length ? faultOf(wrong) : trip ? { kind: "heartbeat", label: milliseconds(trip.p50_ms) } : { kind: "quiet", label: "" };
-    return { one, other, ...state, title: `${one} and ${other}: ${state.label || "no heartbeats"}` };
+    const isAtNode = state.kind === "cut" && names.includes(one) && names.includes(other) && [one, other].some((end) => Object.hasOwn(isolated, end));
+    return { one, other, ...state, label: isAtNode ? "" : state.label, title: `${one} and ${other}: ${state.label || "no heartbeats"}` };
   });
 }
 

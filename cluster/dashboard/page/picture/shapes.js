@@ -1,12 +1,15 @@
 // The shapes of the picture: nodes on a circle, programs in rows below, and links between them.
 
 import { draw, write } from "../dom.js";
+import { shortNames } from "../format.js";
 
 const [WIDTH, NODE, ROW, GAP] = [340, 24, 40, 8];
 const COLUMNS_MAX = 3;
-const FAULT_CHARACTERS = 28;
+const NAME_CHARACTERS_MAX = 14;
+const FAULT_CHARACTERS = 19;
 const [RADIUS_MIN, RADIUS_PER_NODE] = [108, 8];
 const [NAME_CHARACTER, WORDS_CHARACTER] = [7, 4.6]; // average widths
+const LONG_NAME_CHARACTER = 7.4;
 
 // A picture with these names. `places` has the position of each.
 export function arrange(nodes, programs) {
@@ -25,15 +28,24 @@ export function arrange(nodes, programs) {
   });
   const rows = Math.ceil(programs.length / (columns || 1));
   const height = bottom + (rows && 3 * GAP + rows * ROW);
-  return { places, programs: new Set(programs), viewBox: `0 0 ${WIDTH} ${Math.ceil(height)}`, boxWidth: Math.min(200, WIDTH / (columns || 1) - GAP) };
+  const apart = nodes.length > 1 ? 2 * radius * Math.sin(Math.PI / nodes.length) : WIDTH;
+  const labels = shortNames(nodes, Math.max(6, Math.min(NAME_CHARACTERS_MAX, Math.floor((apart - 2 * GAP) / LONG_NAME_CHARACTER))));
+  return { places, labels, programs: new Set(programs), viewBox: `0 0 ${WIDTH} ${Math.ceil(height)}`, boxWidth: Math.min(200, WIDTH / (columns || 1) - GAP) };
 }
 
-export function makeNode({ name }) {
-  return draw("g.node", {}, draw("circle", { r: NODE }), draw("text.name", { y: -1 }, name), draw("text.term", { y: 11 }), draw("text.fault", { y: NODE + 12 }), draw("title"));
+export function makeNode() {
+  return draw("g.node", {}, draw("rect", { y: -NODE, height: 2 * NODE, rx: NODE }), draw("text.name", { y: -1 }), draw("text.term", { y: 11 }), draw("text.fault", { y: NODE + 12 }), draw("title"));
 }
 
 // `faults` are the descriptions of the node's own.
-export function showNode(group, { name, role, state, term }, { places }, faults = []) {
+export function showNode(group, { name, role, state, term }, { places, labels }, faults = []) {
+  const label = labels.get(name);
+  const width = Math.max(2 * NODE, label.length * LONG_NAME_CHARACTER + 1.5 * GAP); // a circle, unless the name is long
+  group.children[0].setAttribute("x", -width / 2);
+  group.children[0].setAttribute("width", width);
+  write(group.children[1], label);
+  group.toggleAttribute("data-long", width > 2 * NODE);
+  group.toggleAttribute("data-faulty", faults.length > 0);
   group.setAttribute("transform", `translate(${places.get(name).join(" ")})`);
   group.dataset.role = role;
   group.dataset.state = state;
