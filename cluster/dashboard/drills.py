@@ -32,6 +32,8 @@ from conclave.transport.http1 import Request, Responder
 
 LINE_BYTES_MAX: Final = 1 << 20
 LINES_MAX: Final = 500
+START_S: Final = 10.0
+"""A stop waits this long for the first line of a drill, before which it cannot leave a report."""
 STOP_S: Final = 300.0
 """A stopped drill has this long to undo its faults and to write its report."""
 STOPPED: Final = frozenset(
@@ -65,6 +67,7 @@ class Run:
     """The folder of its report; None = it has left none so far."""
     lines: deque[str] = field(default_factory=lambda: deque(maxlen=LINES_MAX))
     lines_read: int = 0
+    is_terminated: bool = False
 
     @property
     def is_over(self) -> bool:
@@ -72,13 +75,19 @@ class Run:
         return self.state in ("stopped", "finished")
 
     def stop(self) -> None:
+        """Terminate the drill as soon as it can leave a report."""
+        if self.state == "running" and self.process.returncode is None:
+            self.state = "stopping"
+            asyncio.get_running_loop().call_later(0 if self.lines else START_S, self.terminate)
+
+    def terminate(self) -> None:
         """Ask the drill to undo its faults. If it has to be killed, its guardian process does that.
 
         It gets one signal only, because a second one would make it exit without a report. SIGTERM,
         not SIGINT: a program that a script started in the background ignores SIGINT.
         """
-        if self.state == "running" and self.process.returncode is None:
-            self.state = "stopping"
+        if not self.is_terminated:
+            self.is_terminated = True
             self._send(signal.SIGTERM)
             asyncio.get_running_loop().call_later(STOP_S, self._send, signal.SIGKILL)
 
@@ -98,6 +107,8 @@ class Run:
                 return
             self.lines.append(line.decode(errors="replace").rstrip())
             self.lines_read += 1
+            if self.state == "stopping":
+                self.terminate()
 
     def document(self) -> dict[str, Any]:
         """The run for the page."""
@@ -143,12 +154,9 @@ class Drills:
 
     def close(self) -> None:
         """Stop the running drill."""
-        self._stop_drill()
+        if self._run is not None and not self._run.is_over:
+            self._run.terminate()
         self.list.close()
-
-    def _stop_drill(self) -> None:
-        if self._run is not None:
-            self._run.stop()
 
     async def _answer(self, request: Request, response: Responder) -> None:
         try:
@@ -159,7 +167,8 @@ class Drills:
                     await self._start_drill(request.body)
                     send_json(response, 200, await self._document())
                 case "POST", "/drills/stop":
-                    self._stop_drill()
+                    if self._run is not None:
+                        self._run.stop()
                     send_json(response, 200, await self._document())
                 case "GET", path if path.startswith("/drills/reports/"):
                     kind, content = self._reports.read(path.removeprefix("/drills/reports/"))

@@ -35,6 +35,8 @@ import json, os, pathlib, signal, sys, time
 if sys.argv[1:3] == ["drill", "ls"]:
     print(json.dumps({"drills": [{"name": "x"}]}))
     sys.exit()
+while not os.path.exists("imported"):
+    time.sleep(0.01)
 signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
 print("runs", flush=True)
 signal.sigwait([signal.SIGTERM])
@@ -46,7 +48,7 @@ os.mkdir("1-x")
 pathlib.Path("1-x/report.json").write_text('{"name": "x"}')
 sys.exit(143)
 """
-"""A second signal ends it without a report."""
+"""A signal before its first line, or a second one, ends it without a report."""
 Ask = Callable[..., Awaitable[tuple[int, Any]]]
 """Verb, path, body."""
 
@@ -115,7 +117,7 @@ def test_drill_is_stopped_also_where_sigint_is_ignored(tmp_path: Path) -> None:
         signal.signal(signal.SIGINT, before)
 
 
-def test_second_stop_lets_the_drill_write_its_report(tmp_path: Path) -> None:
+def test_early_and_second_stop_let_the_drill_write_its_report(tmp_path: Path) -> None:
     (tmp_path / "2-x").mkdir()
     (tmp_path / "2-x" / "report.json").write_text('{"name": "x"}')
 
@@ -125,10 +127,11 @@ def test_second_stop_lets_the_drill_write_its_report(tmp_path: Path) -> None:
             return found
 
         await ask("POST", "/drills", {"name": "x"})
-        for line in ("runs", "undoes"):
-            while line not in (await running())["lines"]:
-                await asyncio.sleep(0.01)
-            assert (await running("POST", "/drills/stop"))["state"] == "stopping"
+        assert (await running("POST", "/drills/stop"))["state"] == "stopping"
+        (tmp_path / "imported").touch()
+        while "undoes" not in (await running())["lines"]:
+            await asyncio.sleep(0.01)
+        assert (await running("POST", "/drills/stop"))["state"] == "stopping"
         assert (await ask("POST", "/drills", {"name": "x"}))[0] == 409
         (tmp_path / "undone").touch()
         while (ended := await running())["state"] == "stopping":

@@ -379,7 +379,7 @@ def test_one_of_many_keys_is_in_view_and_found_by_a_part(page: Page, client: Etc
         expect(value).to_be_in_viewport()
 
     page.get_by_role("searchbox", name="A key").fill("1999")
-    expect(tree.locator("li button")).to_have_text([n.decode() for n in names if b"1999" in n])
+    expect(tree.locator(".plain")).to_have_text([n.decode() for n in names if b"1999" in n])
     expect(tree).to_contain_text(re.compile(r"12 matches in 20.000 keys"))
     client.delete_range(rpc.DeleteRangeRequest(key=b"many/", range_end=b"many0"))
     expect(tree).to_contain_text("0 matches")

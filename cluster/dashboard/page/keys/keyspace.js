@@ -69,8 +69,9 @@ export class Keyspace {
   }
 
   // At most `limit` keys with a prefix whose names contain `part`, with `start`, `total` and `next` as for
-  // `list`. etcd cannot search, so this reads the names of up to `searchedMax` keys.
-  async search(prefix, start, part, limit, searchedMax, isWanted) {
+  // `list`. etcd cannot search, so this reads the names of up to `searchedMax` keys. `onProgress` gets the
+  // results so far.
+  async search(prefix, start, part, limit, searchedMax, isWanted, onProgress) {
     const found = [];
     let [searched, total] = [0, null];
     while (searched < searchedMax && isWanted()) {
@@ -85,6 +86,7 @@ export class Keyspace {
       }
       if (!more) return { found, next: null, searched, total: searched };
       start = `${keys.at(-1)}\0`;
+      onProgress({ found, next: start, searched, total });
     }
     return { found, next: start, searched, total };
   }

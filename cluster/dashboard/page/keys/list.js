@@ -53,13 +53,17 @@ export function makeList(keyspace, choose, watch) {
   async function readMatches(isCurrent) {
     const [start, name] = [startOf(root), fullName(part)];
     const isNew = mayWrite && !(await keyspace.has(name));
-    const { found, next, searched, total } = await keyspace.search(root, start, part, PAGE, SEARCHED_MAX, isCurrent);
-    const scope = `${next === null ? "" : `the first ${count(searched)} of `}${counted(total, "key", "keys")}${start === root ? "" : " from here on"}`;
-    return paged(root, next, "", [
-      { kind: "note", text: `${counted(found.length, "match", "matches")} in ${scope}.` },
-      ...(isNew ? [{ kind: "new", path: name }] : []),
-      ...found.map((path) => ({ kind: "key", path, name: path })),
-    ]);
+    const itemsOf = ({ found, next, searched, total }, end) => {
+      const scope = `${next === null ? "" : `the first ${count(searched)} of `}${counted(total, "key", "keys")}${start === root ? "" : " from here on"}`;
+      return [
+        { kind: "note", text: `${counted(found.length, "match", "matches")} in ${scope}${end}` },
+        ...(isNew ? [{ kind: "new", path: name }] : []),
+        ...found.map((path) => ({ kind: "key", path, name: path })),
+      ];
+    };
+    const isBlank = !rows.children.length; // earlier matches stay until the new ones are complete
+    const result = await keyspace.search(root, start, part, PAGE, SEARCHED_MAX, isCurrent, (sofar) => isBlank && isCurrent() && show(rows, itemsOf(sofar, " …")));
+    return paged(root, result.next, "", itemsOf(result, "."));
   }
 
   // Add the controls for the other pages, if there are any.
