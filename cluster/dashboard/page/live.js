@@ -11,7 +11,8 @@ const PAUSE_MS_MAX = 15_000;
 
 // `read(isCurrent)` loads and shows the data in `content`. It must show nothing once `isCurrent()` is
 // false. `element` has the content below the warning. `refresh(true)` says that the content is new.
-export function keepLive(content, pauseMs, read) {
+// `rest` is 0 for data whose slow readings do not repeat.
+export function keepLive(content, pauseMs, read, rest = REST) {
   const warning = make("p.problem", { role: "alert" });
   const element = make("div.live", {}, warning, content);
   let [round, timer, readAt, isClosed] = [0, 0, null, false];
@@ -34,7 +35,7 @@ export function keepLive(content, pauseMs, read) {
     let restMs = 0;
     try {
       await read(isCurrent);
-      restMs = Math.min(PAUSE_MS_MAX, REST * (performance.now() - began));
+      restMs = Math.min(PAUSE_MS_MAX, rest * (performance.now() - began));
       if (isCurrent()) {
         readAt = Date.now();
         mark("");

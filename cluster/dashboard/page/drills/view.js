@@ -91,7 +91,7 @@ export function open(place, context) {
   const live = keepLive(make("div", {}, section("run", "Run a drill", refusal, about, folderProblem, runner), reports.element), ASK_MS, async (isCurrent) => {
     const document = await (await session.ask("/drills")).json();
     if (isCurrent()) show(document);
-  });
+  }, 0);
   const unsubscribe = feed.subscribe(({ status, actions, isGone }) => {
     const refused = actions?.refused.drill;
     about.hidden = folderProblem.hidden = runner.hidden = !status || isGone || Boolean(refused);
