@@ -46,7 +46,7 @@ def test_drill_of_a_later_folder_runs_and_stops_with_its_report(
     (folder / "mine.yaml").write_text(f"title: <i>Mine</i>\nsteps: [{{sleep: 1h}}]\n{slow_end}\n")
     expect(run).to_contain_text("<i>Mine</i>")
     page.get_by_role("button", name="Run").click()
-    expect(run.locator("pre")).to_contain_text("steady")
+    expect(run.locator("pre")).to_contain_text(re.compile("mine .*steady", re.DOTALL))
     expect(run.locator(".ring")).to_be_visible()
 
     page.get_by_role("button", name="Stop").dblclick()
@@ -76,7 +76,7 @@ def test_drill_with_its_own_cluster_does_not_show_this_one(
 
     choice.select_option("apart")
     page.get_by_role("button", name="Run").click()
-    expect(run.locator("pre")).to_contain_text("steady")
+    expect(run.locator("pre")).to_contain_text(re.compile("apart .*steady", re.DOTALL))
     choice.select_option("leader-kill")
 
     expect(notice).to_be_visible()
