@@ -26,6 +26,7 @@ from conclave.cluster.model.backup import (
 from conclave.cluster.model.errors import ClusterError
 from conclave.cluster.model.location import is_object_url
 from conclave.cluster.operations.access import Access
+from conclave.cluster.process import backup_credentials
 
 if TYPE_CHECKING:
     from conclave.cluster.backups.changes.recorder import Report
@@ -126,22 +127,22 @@ def verify_backups(
     return verify(name, data, params.directory, params.identity, directory)
 
 
-def try_rights(_: Access, wanted: ClusterConfig, running: ClusterConfig) -> list[str]:
-    """As `check_rights`, with the supervisor's credentials."""
+def try_rights(
+    _: Access, wanted: ClusterConfig, running: ClusterConfig, variables: dict[str, str]
+) -> list[str]:
+    """As `check_rights`, with the variables that the supervisor has for the wanted destination."""
     from conclave.cluster.backups.rights import check_rights
 
+    backup_credentials.try_out(wanted.backup_to, variables)
     return check_rights(wanted, running)
 
 
 def try_variables(_: Access, location: str, variables: dict[str, str]) -> None:
-    """Raise `BadRequest` unless an object store works with some environment variables."""
-    from conclave.cluster.backups.archive import reading_backups
-    from conclave.cluster.backups.destination.interface import destination_at
-    from conclave.cluster.process import backup_credentials
+    """As `check_working`, with some environment variables for an object store."""
+    from conclave.cluster.backups.rights import check_working
 
     backup_credentials.try_out(location, variables)
-    with reading_backups(location):
-        destination_at(location).folders("changes")
+    check_working(location)
 
 
 def hold_snapshot(access: Access, params: api.SaveSnapshot, cluster: str = "") -> Held:

@@ -19,6 +19,7 @@ from conclave.cluster.backups.destination.interface import Destination, destinat
 from conclave.cluster.model.errors import BadRequest
 from conclave.cluster.model.hints import Hint, separated
 from conclave.cluster.model.location import is_object_url
+from conclave.cluster.settings.bucket_variables import own_credentials, variables_for
 from conclave.wording import listed
 
 if TYPE_CHECKING:
@@ -41,6 +42,7 @@ class _Finding(NamedTuple):
     """No backup can be made, or read back."""
     is_shut_out: bool = False
     """Not even a list is possible. A running supervisor does not take such credentials."""
+    is_tried: bool = True
 
 
 def check_rights(
@@ -59,6 +61,9 @@ def check_rights(
         return []
     location = wanted.backup_to.rstrip("/") or "/"
     is_new = wanted.begins_backups(stored)
+    is_held = is_running and is_object_url(location)
+    if is_held and not is_new and not own_credentials(variables_for(location, os.environ)):
+        return []  # the machine's role, or a default profile, says nothing about the supervisor
     try:
         finding = _within(NEW_S if is_new else KNOWN_S, location, is_new=is_new)
     except BadRequest as error:  # such as missing credentials
@@ -67,9 +72,16 @@ def check_rights(
         finding = _Finding(error.message, error.advice, is_shut_out=True)
     if finding and finding.is_fatal and is_new:
         raise BadRequest(finding.text, hint=finding.hint)
-    if finding is None or (finding.is_shut_out and is_running and is_object_url(location)):
+    if finding is None or (finding.is_shut_out and is_held):
         return []
     return [f"{finding.text}; try: {finding.hint}"]
+
+
+def check_working(location: str) -> None:
+    """Raise `BadRequest` unless backups can be written to a location now, and read back."""
+    finding = _try(destination_at(location), is_new=False)
+    if finding and (finding.is_fatal or not finding.is_tried):
+        raise BadRequest(finding.text, hint=finding.hint)
 
 
 def _within(limit_s: float, location: str, *, is_new: bool) -> _Finding | None:
@@ -139,4 +151,6 @@ def _refusal(destination: Destination, refused: dict[str, OSError]) -> _Finding:
 
 def _away(location: str, reason: str, error: OSError | None = None) -> _Finding:
     text = f"the rights in {location} could not be tried: {reason}"
-    return _Finding(text, hint_of(error, "make it available; the schedule keeps trying"))
+    return _Finding(
+        text, hint_of(error, "make it available; the schedule keeps trying"), is_tried=False
+    )

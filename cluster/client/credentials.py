@@ -31,7 +31,7 @@ def offer(location: str, call: Callable[[str, dict[str, Any]], object]) -> list[
             call("snapshot.credentials", {"location": location, "variables": _own(location)})
     except ClusterError as error:
         return [
-            f"the supervisor keeps its credentials; with those of this command: {error.message}"
+            f"the supervisor keeps its credentials; with those of this command, {error.message}"
         ]
     return []
 

@@ -192,7 +192,7 @@ class Renewed(TypedDict):
 @declare("snapshot.credentials", needs=always, limit_ms=REWRITE_MS)
 class RenewCredentials(Method[Renewed], frozen=True):
     """Give the scheduled backups new variables for their object store, as `conclave up` does. It
-    fails, and changes nothing, unless the destination accepts them."""
+    fails, and changes nothing, unless they can list, write and read there."""
 
     location: str
     """The destination. Variables for another one apply when `reconfigure` has chosen it."""

@@ -25,6 +25,7 @@ from conclave.cluster.model.document import BackupsDocument
 from conclave.cluster.model.errors import ClusterError, WaitTimeout
 from conclave.cluster.model.hints import AS_ROOT, Command, Hint, again, command, then
 from conclave.cluster.operations.worker import Worker
+from conclave.cluster.process import backup_credentials
 from conclave.cluster.settings.backups import lag_max_ms
 from conclave.cluster.settings.config import ClusterConfig, ClusterPaths
 from conclave.cluster.supervisor.supervisor import Supervisor
@@ -251,7 +252,8 @@ class BackupSchedule:
 
     async def try_rights(self, wanted: ClusterConfig, running: ClusterConfig) -> list[str]:
         """As `rights.check_rights`, for other settings."""
-        return await self._worker.run(jobs.try_rights, wanted, running)
+        variables = backup_credentials.variables_of(wanted.backup_to)
+        return await self._worker.run(jobs.try_rights, wanted, running, variables)
 
     async def take_locally(self) -> SavedHistory:
         """As `take_now`, but to the data directory. It needs no schedule."""

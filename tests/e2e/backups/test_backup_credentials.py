@@ -68,6 +68,10 @@ def test_next_up_renews_the_key_and_no_change_is_lost(home, s3, tmp_path, monkey
     role = {"AWS_ENDPOINT_URL": s3.endpoint, "AWS_METADATA_ENDPOINT": s3.endpoint}
     assert "keeps its credentials" not in run(home, role, "up")
     assert "InvalidAccessKeyId" in run(home, new | {"AWS_ACCESS_KEY_ID": "unrelated"}, "up")
+    s3.keys.add("reader")
+    s3.deny("PutObject", "prod/.conclave-trial-*")
+    assert "keeps its credentials" in run(home, new | {"AWS_ACCESS_KEY_ID": "reader"}, "up")
+    s3.denied.clear()
     cluster.kv.put("after", "3")
     flush(home)
     run(
@@ -125,10 +129,14 @@ def test_file_is_read_again_and_never_replaced_by_the_role(home, s3, tmp_path):
 def test_running_cluster_gets_the_variables_for_a_new_destination(home, s3):
     up(home, {})
 
-    run(home, s3.environment, "up", "--rolling", *SCHEDULE)
+    with imitated_s3() as other:
+        other.rotate("other")
+        for server, prefix in ((s3, "first"), (other, "second")):
+            run(home, server.environment, "up", "--rolling", *SCHEDULE[:-1], f"{URL}/{prefix}")
 
-    flush(home)
-    assert any(key.endswith(".db.gz") for key in s3.objects())
+            flush(home)
+            assert any(key.endswith(".db.gz") for key in server.objects())
+        home.done("down")
 
 
 def test_connect_renews_the_key_and_passes_it_to_the_next_supervisor(home, s3, tmp_path):
