@@ -210,6 +210,7 @@ def run(content: int, progress: int, launched_at: float) -> int:
     from conclave.cluster.management.program import NODE, etcd_program, external_program
     from conclave.cluster.settings.config import ClusterConfig
     from conclave.node.unsynced import skip_syncs
+    from conclave.transport.own_source import use_own_source
 
     gc.freeze()
     gc.enable()
@@ -217,6 +218,8 @@ def run(content: int, progress: int, launched_at: float) -> int:
         config = ClusterConfig.from_document(request["config"])
         if config.unsafe_no_fsync:
             skip_syncs()  # after the fork of the zygote, because services may need privileges
+        if config.capabilities.injects_faults:
+            use_own_source()
         program = external_program(config) if outside else etcd_program() if real else NODE
         program = replace(program, conclave=tuple(request["conclave"]))
         return daemon.run(

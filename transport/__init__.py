@@ -10,6 +10,7 @@ tls, sniff                            TLS on one connection; the detection of a 
 impaired_stream, impaired_transport   link faults on a TCP connection
 tcp_socket, resolver, readable        create sockets, resolve names, and wait for input
 local_socket, guest_network           identify the other end of a connection
+own_source                            marks the connections of conclave's own processes
 claim, exit_order                     the right to listen at an address, and its release
 text_file, yaml_tree                  read the files of users
 errors                                errors, and the check of invariants

@@ -23,6 +23,7 @@ from conclave.transport.grpc import (
     UnaryReply,
 )
 from conclave.transport.http2.event import Headers
+from conclave.transport.own_source import source_for
 from conclave.transport.tls.context import BadCertificate, client_context, reason_of
 from conclave.transport.tls.files import ClientFiles
 
@@ -83,7 +84,9 @@ class Address:
             OSError: it failed.
         """
         if not self.path:
-            connected = socket.create_connection((self.host, self.port), timeout_s)
+            connected = socket.create_connection(
+                (self.host, self.port), timeout_s, source_for(self.host)
+            )
             connected.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             return connected
         with socket.socket(socket.AF_UNIX) as connected:

@@ -122,7 +122,7 @@ def _doubt(program: ProgramUsage, usage: Usage, first_ms: float) -> str | None:
     # A command may have started a container or a daemon, and then sleep.
     if not (is_active or program.service is None):
         return None
-    if not usage.is_observed:
+    if not usage.has_kernel_list:
         return "this kernel or sandbox does not list connections"
     if _since(usage.other_ms, first_ms):
         return "a client outside its processes was connected, and may have worked for it"

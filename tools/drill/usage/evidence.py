@@ -25,5 +25,5 @@ class Usage(msgspec.Struct, frozen=True, kw_only=True):
     """A client had a connection, and belonged neither to these programs nor to conclave."""
     unidentified_ms: float | None = None
     """A connection was closed before its process was found."""
-    is_observed: bool = True
+    has_kernel_list: bool = True
     """The kernel lists connections. Otherwise only traces are known."""

@@ -9,8 +9,9 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import closing, suppress
+from contextlib import ExitStack, closing, suppress
 from dataclasses import dataclass, field
+from ipaddress import IPv4Address
 from itertools import count
 from pathlib import Path
 from threading import Event, Thread
@@ -39,13 +40,13 @@ from conclave.tools.kube.control_plane.part import APISERVER
 from conclave.tools.kube.control_plane.plane import part_names
 from conclave.tools.scenario.plan.service import ServicePlan, part_of
 from conclave.transport.local_socket import kernel_answers
+from conclave.transport.own_source import OWN_SOURCE, use_own_source
 
+OWN_ADDRESS: Final = IPv4Address(OWN_SOURCE).packed
 POLL_S: Final = 0.05
 POLLS_PER_STATUS: Final = 10
-PROBES: Final = frozenset(
-    f"conclave kube probe {kind}" for kind in ("create", "get", "list", "watch", "reconcile")
-)
-"""Services of the built-in drills that measure Kubernetes. They are not the user's programs."""
+PROBES: Final = ("create", "get", "list", "watch", "reconcile")
+"""The kinds of `conclave kube probe` that only measure. They are not the user's programs."""
 
 
 @dataclass(slots=True, eq=False)
@@ -98,13 +99,15 @@ class UsageWatch:
         self._has_remote_members = False
         self._holders: dict[bytes, Client] = {}
         """The clients of the connections, by cookie, until they close their sockets."""
-        self._is_observed = True
-        self._stopped = Event()
+        self._has_kernel_list = True
+        self._began, self._stopped = Event(), Event()
         self._thread = Thread(target=self._watch, daemon=True)
 
     def __enter__(self) -> Self:
         if self._programs:
+            use_own_source()
             self._thread.start()
+            self._began.wait()  # else a first fault could precede the first look
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -146,12 +149,14 @@ class UsageWatch:
             ),
             other_ms=self._other.connected_ms,
             unidentified_ms=self._unidentified.connected_ms,
-            is_observed=self._is_observed,
+            has_kernel_list=self._has_kernel_list,
         )
 
     def _watch(self) -> None:
-        self._is_observed = False  # unless it watches until the end
-        with suppress(OSError), closing(Connections()) as connections:
+        self._has_kernel_list = False  # unless it watches until the end
+        with ExitStack() as exits, suppress(OSError):
+            exits.callback(self._began.set)
+            connections = exits.enter_context(closing(Connections()))
             if not kernel_answers():
                 return
             for number in count():
@@ -162,10 +167,11 @@ class UsageWatch:
                         self._find_processes(self._client.status())
                     self._note_activity()
                 self._poll(connections, is_thorough=is_thorough)
+                self._began.set()
                 if is_last:
                     break
                 self._stopped.wait(POLL_S)
-            self._is_observed = True
+            self._has_kernel_list = True
 
     def _find_processes(self, status: StatusDocument) -> None:
         """Update the ports and the processes, which change when members and services restart."""
@@ -246,6 +252,8 @@ class UsageWatch:
 
     def _is_relevant(self, connection: Connection) -> bool:
         """A client of this network namespace counts by its own end, any other by the server's."""
+        if connection.address == OWN_ADDRESS:
+            return False
         if connection.peer_port in self._ports:
             return self._has_remote_members or connection.is_local
         return connection.port in self._ports and not connection.is_local
@@ -292,7 +300,11 @@ def last_use_ms(records: Sequence[Record], since_ms: float, now_ms: float) -> fl
 
 
 def _is_conclaves(plan: ServicePlan) -> bool:
-    return bool(part_of(plan)) or " ".join(plan.run.split()[:4]) in PROBES
+    match plan.run.split():
+        case ["conclave", "kube", "probe", kind, *_]:
+            return kind in PROBES
+        case _:
+            return bool(part_of(plan))
 
 
 def _replicas(name: str, status: StatusDocument) -> Sequence[str]:

@@ -74,7 +74,7 @@ def test_program_that_cannot_have_used_the_cluster_is_not_tested(usage: Usage, s
     [
         (Usage(programs=(DATABASE,), other_ms=AFTER, unidentified_ms=AFTER), 0),
         (Usage(programs=(BUSY,), unidentified_ms=AFTER), 1),
-        (Usage(programs=(BUSY,), is_observed=False), 1),
+        (Usage(programs=(BUSY,), has_kernel_list=False), 1),
         (Usage(programs=(BUSY, DATABASE)), 1),
         (Usage(programs=(COMMAND,), other_ms=AFTER), 1),
     ],

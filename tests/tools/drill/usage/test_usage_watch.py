@@ -82,7 +82,7 @@ def test_each_connection_is_credited_to_its_program(cluster: LiveCluster, tmp_pa
     )
 
     assert [each.service for each in usage.programs if each.connected_ms is None] == ["idle"]
-    assert (usage.other_ms, usage.is_observed) == (None, True)
+    assert (usage.other_ms, usage.has_kernel_list) == (None, True)
 
 
 def test_short_connection_is_never_missed(cluster: LiveCluster, tmp_path: Path) -> None:
