@@ -2,11 +2,11 @@
 
 import gzip
 import json
-import lzma
 import os
 import shutil
 import signal
 import socket
+import zlib
 from functools import partial
 from pathlib import Path
 from shlex import quote
@@ -334,7 +334,7 @@ def test_socket_refuses_paths_that_it_cannot_use(fresh, file):
     for check in (client.snapshot_status, partial(restore_snapshot, client)):
         with pytest.raises(BadRequest, match="is not an etcd snapshot"):
             check(str(file))
-    file.write_bytes(lzma.compress(snapshot_bytes([])))
-    with pytest.raises(BadRequest, match="compressed with xz") as refused:
+    file.write_bytes(zlib.compress(snapshot_bytes([])))
+    with pytest.raises(BadRequest, match="compressed with zlib") as refused:
         restore_snapshot(client, file, dry_run=True)
     assert "snapshot restore - --dry-run -c" in refused.value.hint
