@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import stat
 import sys
 from collections.abc import Callable
 from typing import TypeVar
@@ -10,6 +11,8 @@ from typing import TypeVar
 import click
 
 from conclave.cluster.model.backup import LATEST
+from conclave.cluster.model.errors import BadRequest
+from conclave.cluster.model.hints import command, then
 from conclave.cluster.model.location import is_object_url
 from conclave.cluster.settings.backups import absolute_location, check_s3_url
 from conclave.duration import parse_duration
@@ -84,6 +87,10 @@ class SnapshotPath(Location):
         ctx: click.Context | None,
     ) -> str | bytes | os.PathLike[str]:
         """Check a path as click does."""
+        is_pipe = os.path.exists(value) and stat.S_ISFIFO(os.stat(value).st_mode)
+        if is_pipe and self.resolve_path:  # for the supervisor, which remembers its path
+            restore = then(command("up"), command("snapshot.restore", "-", yes=True))
+            raise BadRequest("a cluster cannot be created from a pipe", hint=restore)
         return value if means_latest(value) else super().convert(value, param, ctx)
 
 

@@ -1,5 +1,6 @@
 """The options of scheduled backups, and how `cluster.json` stores them."""
 
+import os
 from dataclasses import replace
 from pathlib import Path
 
@@ -120,3 +121,12 @@ def test_accidental_directory_of_an_earlier_release_opens_with_a_warning(tmp_pat
     assert config.backup_to == accident
     assert [each["code"] for each in of_destination("backed", accident)] == ["backup-local"]
     assert of_destination("backed", str(tmp_path)) == of_destination("backed", "s3://a:b") == []
+
+
+def test_pipe_cannot_be_the_first_snapshot():
+    os.mkfifo("pipe")
+
+    with pytest.raises(BadRequest, match="from a pipe") as refused:
+        config_from("backed", ["--from-snapshot", "pipe"])
+
+    assert [each.method for each in refused.value.advice.commands] == ["up", "snapshot.restore"]
