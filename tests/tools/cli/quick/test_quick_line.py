@@ -34,6 +34,7 @@ OWN = """
     cluster.host.(accounts|ownership|places)
     cluster.model.(capabilities|errors|hints|hints|names|node_choice|quorum|request_id)
     node.machine.interval transport.(http1_blocking|readable|text_file)
+    cluster.model.summary cluster.summary cluster.summary.health
 """
 """The modules that a quick command may load. Measure with `make bench` before you add one."""
 LIST_MODULES = """
