@@ -8,7 +8,7 @@ import shlex
 import shutil
 import signal
 import sys
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pyrage
@@ -350,6 +350,37 @@ def test_connected_members_have_readable_names_and_commands_that_work(
         for line in [*lines, answer(page, "Backups").locator("code").inner_text()]:
             run(home, line)
         expect_answer(page, "Backups", "current, not verified yet")
+        guest.forgive_failed_requests()
+
+
+@pytest.mark.long
+def test_command_that_schedules_backups_runs(
+    browser: Browser, fresh: Callable[..., LiveCluster]
+) -> None:
+    cluster = fresh(1)
+    with visit(browser, viewport=SCREEN) as guest:
+        backups = expect_answer(guest.open(cluster), "Backups", "none scheduled")
+
+        run(cluster.home, backups.locator("code").inner_text())
+
+        expect_answer(guest.page, "Backups", "current, not verified yet")
+        guest.forgive_failed_requests()
+
+
+@pytest.mark.long
+def test_command_that_observes_a_connected_cluster_again_runs(
+    browser: Browser, etcd: EtcdCluster, tmp_path: Path
+) -> None:
+    with at_home(tmp_path) as home, visit(browser, viewport=SCREEN) as guest:
+        home.done("connect", "prod", "--endpoints", etcd.endpoints[0])
+        guest.page.goto(home.client("prod").call("dashboard")["url"])
+        expect_answer(guest.page, "Health", re.compile("^healthy"))
+        home.done("down", "-c", "prod")
+        expect(guest.page.locator(".contact")).to_contain_text("To observe it again")
+
+        run(home, guest.page.locator(".contact code").inner_text())
+
+        expect_answer(guest.page, "Health", re.compile("^healthy"))
         guest.forgive_failed_requests()
 
 
