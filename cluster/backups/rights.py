@@ -65,7 +65,7 @@ def check_rights(
     if is_held and not is_new and not own_credentials(variables_for(location, os.environ)):
         return []  # the machine's role, or a default profile, says nothing about the supervisor
     try:
-        finding = _within(NEW_S if is_new else KNOWN_S, location, is_new=is_new)
+        finding = _within(NEW_S if is_new else KNOWN_S, destination_at(location), is_new=is_new)
     except BadRequest as error:  # such as missing credentials
         if is_new:
             raise
@@ -84,13 +84,13 @@ def check_working(location: str) -> None:
         raise BadRequest(finding.text, hint=finding.hint)
 
 
-def _within(limit_s: float, location: str, *, is_new: bool) -> _Finding | None:
+def _within(limit_s: float, destination: Destination, *, is_new: bool) -> _Finding | None:
     """A disk that hangs blocks a thread for good, so this one is left behind."""
     result = Future[_Finding | None]()
 
     def run() -> None:
         try:
-            result.set_result(_try(destination_at(location), is_new=is_new))
+            result.set_result(_try(destination, is_new=is_new))
         except BaseException as error:
             result.set_exception(error)
 
@@ -98,7 +98,7 @@ def _within(limit_s: float, location: str, *, is_new: bool) -> _Finding | None:
     try:
         return result.result(limit_s)
     except TimeoutError:
-        return _away(location, f"no response within {limit_s:g} s")
+        return _away(destination.location, f"no response within {limit_s:g} s")
 
 
 def _try(destination: Destination, *, is_new: bool) -> _Finding | None:

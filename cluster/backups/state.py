@@ -22,6 +22,7 @@ from conclave.cluster.backups.archive import archive_at, of_one_cluster, reading
 from conclave.cluster.backups.changes.layout import ms_of
 from conclave.cluster.backups.changes.replay import REPLAYING, Doubt, Replay, Until
 from conclave.cluster.backups.destination.encryption import Identity
+from conclave.cluster.backups.destination.errors import ObjectError
 from conclave.cluster.backups.destination.interface import destination_at
 from conclave.cluster.backups.histories.choice import Asked, Holdings, Plan
 from conclave.cluster.backups.histories.history import has_outlasted
@@ -216,10 +217,17 @@ def fetching(location: str, directory: Path) -> Iterator[None]:
 def _is_file(source: str) -> bool:
     if not is_object_url(source):
         return not os.path.isdir(source)
-    with suppress(FileNotFoundError):
+    try:
         if split_url(source).prefix:
             with opened_object(source) as file:  # some programs make empty objects for folders
                 return bool(file.seek(0, os.SEEK_END))
+    except FileNotFoundError:
+        pass
+    except ObjectError:  # a policy for PREFIX/* does not cover the key PREFIX
+        with suppress(OSError):
+            if (destination := destination_at(source)).sizes() or destination.folders(""):
+                return False
+        raise
     return False
 
 

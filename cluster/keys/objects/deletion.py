@@ -20,7 +20,7 @@ from conclave import progress
 from conclave.cluster.backups import catalogue
 from conclave.cluster.backups.archive import Archive
 from conclave.cluster.backups.destination.encryption import Identity
-from conclave.cluster.backups.histories.choice import current_line
+from conclave.cluster.backups.histories.choice import Holdings, current_line
 from conclave.cluster.backups.label import Backup
 from conclave.cluster.backups.record import read_record
 from conclave.cluster.backups.state import Wanted, fetching, reader_of
@@ -104,10 +104,11 @@ def _in_cluster(
         )
     if found is None:
         where = "the history and the backups" if backups else "the history"
+        cause = search.unread if backups else "there are no scheduled backups for older revisions"
         raise BadRequest(
             f"{parent} is not in {where} since revision {search.oldest}",
             hint="check the name and --etcd-prefix, or add --from SNAPSHOT",
-            data={} if backups else {"cause": "there are no scheduled backups for older revisions"},
+            data={"cause": cause} if cause else {},
         )
     if now is not None and _uid(now) == _uid(found[0].state):
         raise Conflict(
@@ -164,6 +165,8 @@ class _Search:
         self._earliest = newest[-1] if newest else None
         """The last period that was read."""
         self._history: str | None = None
+        self.unread: str | None = None
+        """Why the newest of the snapshots that the search has lacked cannot be read."""
         self._pairs = pairwise(self._all(newest, backups))
         self._warnings: list[str] = []
 
@@ -203,7 +206,7 @@ class _Search:
             raise NotExact.among(
                 f"the last state of {parent} before its deletion is unknown",
                 f"the revisions {revision + 1} to {after.first - 1} are neither in the history nor "
-                "in the backups",
+                "in the backups" + (f"; {self.unread}" if self.unread else ""),
                 [Nearby(revision, "the last known state before it").candidate(self._history)],
             )
         ended_s = began_s or datetime.now(UTC).timestamp()
@@ -220,7 +223,13 @@ class _Search:
         yield from newest
         if backups is None or self.oldest == 1:
             return
-        archive, directory, usable = _usable(backups)
+        archive, holdings, usable = _usable(backups)
+        if lacked := [each for each in holdings.unread if each.cost]:
+            self.unread = lacked[-1].text
+            if not newest and all(e.label.sequence < lacked[-1].name.sequence for e in usable):
+                raise NotExact.among(
+                    f"the last deletion of {self._parent} is unknown", self.unread, []
+                )
         identity, total = Identity(backups.wanted.identity), len(usable)
         self._history = usable[-1].label.history_id if usable and not backups.present else None
         while usable:
@@ -228,7 +237,7 @@ class _Search:
             backup = usable.pop()
             earlier = archive.reach(usable[-1], intact=True) if usable else 0
             try:
-                with fetching(directory, Path(gettempdir())):
+                with fetching(holdings.location, Path(gettempdir())):
                     periods = self._of_backup(archive, backup, identity, earlier)
             except ConfigError as error:
                 self._warnings.append(f"a backup was skipped: {error}")
@@ -259,23 +268,23 @@ class _Search:
         return list(_periods([*snapshot.versions(self._key), *changes], int(min(reach, end - 1))))
 
 
-def _usable(backups: Backups) -> tuple[Archive, str, list[Backup]]:
-    """Their archive, its directory, and the snapshots to search, the oldest first."""
+def _usable(backups: Backups) -> tuple[Archive, Holdings, list[Backup]]:
+    """Their archive, what it has, and the snapshots to search, the oldest first."""
     reader, asked = reader_of(*backups[:3], Path(gettempdir()), present=backups.present)
     history = current_line(reader.holdings, asked)[0]
     intact = [each for each in history.snapshots if each.is_usable]
-    return reader.archive, reader.holdings.location, intact
+    return reader.archive, reader.holdings, intact
 
 
 def _definitions_in(request: Request, backups: Backups) -> Iterator[Keys]:
     """Yield the states of all definitions in each backup, the newest backup first."""
-    archive, directory, usable = _usable(backups)
+    archive, holdings, usable = _usable(backups)
     identity, prefix = Identity(backups.wanted.identity), request.layout.key(DEFINITIONS, "")
     for number, backup in enumerate(reversed(usable)):
         progress.report("searching the backups", number, len(usable))
         states: list[kv_pb2.KeyValue] = []
         # The search for the deletion reports a backup that cannot be read.
-        with suppress(ConfigError), fetching(directory, Path(gettempdir())):
+        with suppress(ConfigError), fetching(holdings.location, Path(gettempdir())):
             for file in archive.after(backup, intact=True):
                 for batch in archive.batches(file, identity):
                     found = _events_with(prefix, batch.events)

@@ -4,9 +4,14 @@ import pyrage
 import pytest
 
 from conclave.cluster.backups import catalogue, wipe
+from conclave.cluster.backups.destination.interface import destination_at
+from conclave.cluster.backups.schedule.recording import _has_snapshot
 from conclave.cluster.backups.shortfall import remember_shortfall
+from conclave.cluster.backups.state import Wanted
 from conclave.cluster.backups.verification import orphans
-from conclave.cluster.model.errors import Conflict, NotExact
+from conclave.cluster.keys.objects import deletion
+from conclave.cluster.keys.request import Request
+from conclave.cluster.model.errors import BadRequest, Conflict, NotExact
 from conclave.tools.terminal.view.backup_view import list_lines
 
 
@@ -207,6 +212,40 @@ def test_foreign_files_affect_nothing(host, place):
 
     assert (host.revision(), host.listing()["unreadable"]) == (4, [])
     assert place.names() >= foreign.keys()
+
+
+def test_key_that_may_read_only_below_the_prefix_restores(new_host, bucket):
+    (host := new_host(bucket)).snapshot(2)
+    bucket.s3.deny("GetObject", "prod")
+
+    assert host.revision() == 2
+
+
+def test_archived_snapshot_that_is_named_has_the_next_step(new_host, bucket):
+    bucket.archive(name := (host := new_host(bucket)).snapshot(2))
+
+    with pytest.raises(BadRequest, match=name) as raised:
+        host.revision(f"{bucket.location}/{name}")
+
+    assert "archive class" in str(raised.value.advice)
+
+
+def test_changes_are_recorded_while_the_newest_snapshot_cannot_be_read(host, place):
+    recording = host.record(2).split("/")[1]
+    place.archive(host.snapshot(2))
+
+    assert _has_snapshot(host.data, destination_at(place.location), recording)
+
+
+def test_last_deletion_of_a_namespace_may_be_in_the_unreadable_snapshot(host, place):
+    host.snapshot(2)
+    place.archive(newest := host.snapshot(3))
+    backups = deletion.Backups(Wanted(place.location), "c", host.data)
+
+    with pytest.raises(NotExact) as raised:
+        deletion.in_backups(Request(key=b"", namespace="shop"), backups)
+
+    assert newest in raised.value.data["cause"]
 
 
 def test_closed_folder_of_changes_refuses_the_newest_state_until_a_new_recording(
