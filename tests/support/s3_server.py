@@ -34,10 +34,14 @@ class S3Server:
             "AWS_ACCESS_KEY_ID": ACCESS_KEY,
             "AWS_SECRET_ACCESS_KEY": SECRET_KEY,
         }
-        keys = [{"accessKey": ACCESS_KEY, "secretKey": SECRET_KEY}]
-        account = {"name": "tests", "credentials": keys, "actions": ["Read", "Write", "List"]}
         directory.mkdir(exist_ok=True)
-        (directory / "s3.json").write_text(json.dumps({"identities": [account]}))
+        self.accept(ACCESS_KEY)
+
+    def accept(self, *key_ids):
+        """Replace the access keys. The server reads them when it starts."""
+        keys = [{"accessKey": each, "secretKey": SECRET_KEY} for each in key_ids]
+        account = {"name": "tests", "credentials": keys, "actions": ["Read", "Write", "List"]}
+        (self._directory / "s3.json").write_text(json.dumps({"identities": [account]}))
 
     def start(self):
         options = ["-dir=.", "-ip=127.0.0.1", "-s3", "-s3.config=s3.json", "-s3.port.iceberg=0"]
