@@ -11,7 +11,7 @@ import pytest
 from msgspec.structs import replace
 
 from conclave.cluster.dashboard.reports import summarise
-from conclave.tools.cli.drill_run import check_passed
+from conclave.tools.cli.drill_result import check_passed
 from conclave.tools.cli.framework.exit import Failure
 from conclave.tools.drill.judge.finding.limit import KINDS
 from conclave.tools.drill.judge.judge import judge_run
