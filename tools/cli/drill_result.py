@@ -105,6 +105,10 @@ def reported(
         except BaseException as caught:
             gate.is_open, error = False, caught  # first, because any call may raise the next one
         if batch is None or options.get("dry_run"):
+            text = None if error is None else NO_RESULT
+            if isinstance(error, Failure | ClusterError):
+                text = _text_of(failure_behind(error, session))
+            write_junit(options["junit"], [], text)
             if error is not None:
                 raise error
             return

@@ -47,6 +47,7 @@ def pass_earlier(root: Path | None = None, began: datetime | None = None) -> Non
     ("line", "said"),
     [
         ("drill run nightly.yaml", "unknown step 'kil'"),
+        ("drill run nightly.yaml --dry-run", "unknown step 'kil'"),
         ("drill run missing.yaml", "missing.yaml"),
         ("drill run leader-kill --repeat 0", "without the result of a drill"),
         ("drill chaos -c gone", "gone"),
@@ -67,6 +68,13 @@ def test_refusal_replaces_the_earlier_junit_file(
     (message,) = failing_cases()
     assert result.exit_code in (Exit.USAGE, Exit.NOT_RUNNING)
     assert said in message
+
+
+def test_dry_run_that_succeeds_has_no_case(run: RunConclave, home: Path) -> None:
+    result = run("drill", "run", "leader-kill", "--dry-run", "--junit", "result.xml")
+
+    assert result.exit_code == Exit.DONE
+    assert ElementTree.parse("result.xml").findall("*/testcase") == []
 
 
 def test_refusal_leaves_a_report_in_the_directory_of_a_job(run: RunConclave, home: Path) -> None:
