@@ -6,6 +6,7 @@ from functools import lru_cache
 from typing import Final
 
 from conclave.tools.drill.report.document import BudgetLine, Report
+from conclave.tools.drill.report.figures import recoveries_ms
 from conclave.tools.scenario.errors import BadDrill
 from conclave.tools.scenario.plan.yaml_value import open_tree
 
@@ -26,8 +27,7 @@ def why_unchecked(report: Report, line: BudgetLine) -> str:
         report.disasters and all(each.repair for each in report.disasters)
     ):
         return "no disaster was repaired"
-    faults = [each for each in report.injections if each.harmful]
-    if line.name == "recover_max" and all(each.ended_ms is None for each in faults):
+    if line.name == "recover_max" and not recoveries_ms(report):
         return "no fault ended during the run"
     return ""
 

@@ -34,7 +34,7 @@ MEANINGS: Final[Mapping[str, str]] = {
     "budget": "A limit was exceeded.",
     "violated": "A check failed.",
     "void": "The run is inconclusive.",
-    "aborted": "A step failed, the drill was interrupted, or a target needs repair.",
+    "aborted": "The drill could not be completed, or a target needs repair.",
 }
 NO_WRITES: Final = "the workload had no acknowledged writes"
 NO_FINAL_STATE: Final = "the final state is not known"

@@ -176,12 +176,14 @@ def etcd_highlights(report: Report) -> list[Highlight]:
         if measures_outages(report)
         else (NONE, NO_WRITERS)
     )
+    colours = {line.name: "red" for line in report.budget if line.exceeded}
     return [
-        Highlight("longest outage", *outage),
+        Highlight("longest outage", *outage, colours.get("unavailable_max", "")),
         Highlight(
             "longest recovery",
             recover.texts()[2],
             perspective(recover) if recover.over_faults else "not measured",
+            colours.get("recover_max", ""),
         ),
         count_highlight(report),
         Highlight(

@@ -158,3 +158,18 @@ def test_report_of_an_earlier_release_shows_the_outage_that_it_judged(steady_ms:
 
     assert "longest outage 0 ms" in page
     assert "Not judged: an outage of 502 ms at 100 ms, because it began before the first" in page
+
+
+@pytest.mark.parametrize(("limit_ms", "colour"), [(100.0, "red"), (1_000.0, "")])
+def test_longest_outage_is_marked_if_it_exceeds_its_limit(limit_ms: float, colour: str) -> None:
+    report = measured(STALL, Budget(unavailable_max_ms=limit_ms), injections=(fault(100, 150),))
+
+    assert highlights(report)[0].colour == colour
+
+
+def test_end_of_a_fault_without_effect_is_no_recovery() -> None:
+    injections = fault(0, None), replace(fault(1, 2, 2), idle=True)
+
+    (line,) = measured("." * 10, Budget(recover_max_ms=100), injections=injections).budget
+
+    assert (line.kept, line.note) == (False, "no fault ended during the run")
