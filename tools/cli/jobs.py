@@ -43,7 +43,8 @@ def run_together(
     environment: Mapping[str, str],
     on_alone: Callable[[], None],
     own_variables: Mapping[str, str] | None = None,
-    note_first: Callable[[int | None], None] = lambda _: None,
+    on_start: Callable[[int], None] = lambda _: None,
+    on_exit: Callable[[int, bool], None] = lambda *_: None,
 ) -> list[int]:
     """Run commands at the same time; return their exit codes, or 128 + the signal that ended them.
 
@@ -53,14 +54,15 @@ def run_together(
     Args:
         on_alone: called when only the first command still runs.
         own_variables: only for the first command.
-        note_first: gets the process ID of the first command, and None when it has exited.
+        on_start: gets the process ID of the first command.
+        on_exit: gets its exit code, and whether this process has received a signal before.
 
     Raises:
         Failure: a command cannot be executed.
     """
     leads = len(commands) == 1 and is_job()
     running: dict[int, int] = {}
-    codes = [0] * len(commands)
+    codes, is_signalled = [0] * len(commands), False
     with queued_signals() as before:
         for number, command in enumerate(commands):
             own = own_variables if own_variables and number == 0 else {}
@@ -68,10 +70,11 @@ def run_together(
             running[pid] = number
             if leads:
                 pass_terminal(os.getpgrp(), pid)
-        note_first(next(iter(running)))
+        on_start(next(iter(running)))
         while running:
             received = signal.sigwaitinfo(AWAITED)
             if received.si_signo != signal.SIGCHLD:
+                is_signalled = True
                 for pid in running:
                     forward(received, pid)
                 continue
@@ -85,7 +88,7 @@ def run_together(
                 number = running.pop(pid)
                 codes[number] = code if code >= 0 else 128 - code
                 if number == 0:
-                    note_first(None)
+                    on_exit(codes[0], is_signalled or bool(FORWARDED & signal.sigpending()))
                 if leads:
                     pass_terminal(pid, os.getpgrp())
                 if list(running.values()) == [0]:

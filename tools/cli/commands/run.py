@@ -32,7 +32,7 @@ from conclave.cluster.settings.variables import (
     with_cluster,
 )
 from conclave.start import python_command
-from conclave.tools.cli.drill_result import junit_option, reported
+from conclave.tools.cli.drill_result import junit_option, reported, summary
 from conclave.tools.cli.drill_run import complete_drill, find_drill, with_services
 from conclave.tools.cli.framework.chosen_cluster import created_name
 from conclave.tools.cli.framework.command import CONTEXT_SETTINGS, Command
@@ -45,7 +45,7 @@ from conclave.tools.cli.options.file_options import file_option, image_option, u
 from conclave.tools.cli.options.probe_option import budget_of, probe_option
 from conclave.tools.cli.options.setting_sources import preset_options
 from conclave.tools.cli.own_tap import ENDPOINTS, TRACED
-from conclave.tools.drill.usage.command_file import CommandFile
+from conclave.tools.drill.usage.command_file import CommandFile, cluster_of_run, read_command
 from conclave.tools.scenario.run.consent import Consent
 from conclave.tools.settings.cluster_options.config import (
     OPTION_SECTIONS,
@@ -54,6 +54,7 @@ from conclave.tools.settings.cluster_options.config import (
 )
 from conclave.tools.settings.service_declaration import check_keys
 from conclave.tools.settings.stand_in import FileOptions, stand_in_command
+from conclave.tools.terminal.signals import held_signals
 from conclave.tools.terminal.view.table import printable
 
 if TYPE_CHECKING:
@@ -129,8 +130,9 @@ def run_command(ctx: click.Context, /, **options: Any) -> None:
     was already running.
 
     With --drill, the drill injects faults while CMD uses the cluster. CMD may run longer than the
-    drill. If CMD succeeds, the command exits with the drill's exit code. If CMD does not use the
-    cluster after the first fault, nothing was tested, and the drill is inconclusive.
+    drill. If CMD succeeds, the command exits with the drill's exit code. If it fails, so does
+    the drill. If CMD does not use the cluster after the first fault, nothing was tested, and the
+    drill is inconclusive.
 
     To run a long-running program as a service, use --service or --probe, or pass {port} as an
     argument to CMD ({port} is replaced with a free port). The service runs until the drill
@@ -254,20 +256,31 @@ def run(
                 ),
                 tap[1] if tap else None,
                 command_file.note_process,
+                command_file.note_exit,
             )
             if batch is not None:
-                require_report(batch, codes[-1])
+                finish_run(session, batch, codes[-1], command_file)
 
 
-def require_report(batch: Batch, code: int) -> None:
-    """End the run whose process has exited with a code.
+def finish_run(session: Session, batch: Batch, code: int, command_file: CommandFile) -> None:
+    """End the run whose process has exited with a code. If CMD has failed since, print the new
+    verdict.
 
     Raises:
         Failure: that process has left no report.
     """
-    if not (batch.begin() / REPORT).is_file():
+    from conclave.tools.drill.run.rejudge import save_late_failure
+
+    folder = batch.begin()
+    if not (folder / REPORT).is_file():
         raise Failure(f"the drill's process exited with code {code}, before it had a result")
-    batch.finish()
+    with held_signals():
+        report = save_late_failure(read_command(Path(command_file.path)), folder)
+        batch.finish()
+    if report is not None:
+        with contextlib.suppress(OSError):  # the terminal may be gone
+            lines = summary(session, folder, report)
+            session.note(f"{lines[0]}\n{lines[-1]}")
 
 
 def stop_cluster(client: ClusterClient) -> None:
@@ -472,7 +485,7 @@ def config_of(
     write to the cluster that the user works with.
     """
     if not named_here(ctx):
-        session.cluster = f"run-{os.getpid()}"
+        session.cluster = cluster_of_run(os.getpid())
         ephemeral = options["data"] is None
         options = {**options, "ephemeral": ephemeral}
     chosen = {**options, "size": None}

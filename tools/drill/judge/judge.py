@@ -44,7 +44,7 @@ from conclave.tools.drill.judge.disaster.kept import check_kept
 from conclave.tools.drill.judge.failover import failovers_of
 from conclave.tools.drill.judge.final_state import count_operations
 from conclave.tools.drill.judge.finding.limit import exceeded_limits
-from conclave.tools.drill.judge.finding.violation import violations
+from conclave.tools.drill.judge.finding.violation import COMMAND, violations
 from conclave.tools.drill.judge.lateness import Lateness, lateness_of
 from conclave.tools.drill.judge.leader_loss import (
     REMOVING,
@@ -67,7 +67,11 @@ from conclave.tools.drill.judge.measure import (
 from conclave.tools.drill.judge.resolve_unknown import compaction_gap
 from conclave.tools.drill.judge.run import Run
 from conclave.tools.drill.judge.service import service_results, writes_check
-from conclave.tools.drill.judge.untested import untested_reasons, untested_warnings
+from conclave.tools.drill.judge.untested import (
+    is_command_tested,
+    untested_reasons,
+    untested_warnings,
+)
 from conclave.tools.drill.judge.weakness import with_finding
 from conclave.tools.drill.report.coverage import measures_outages
 from conclave.tools.drill.report.document import (
@@ -146,6 +150,8 @@ def judge_run(run: Run, history: History) -> Report:
     broken = list(violations(run, report, epochs, [*verdicts, *kept]))
     report = replace(report, findings=tuple(worst_first([*broken, *exceeded_limits(report)])))
     aborted = [Reason(Outcome.ABORTED, run.aborted)] if run.aborted else []
+    if run.command_exit_code and run.command_interrupted and run.aborted != INTERRUPTED:
+        aborted.append(Reason(Outcome.ABORTED, INTERRUPTED))
     # The members of a target do not depend on the speed of this machine.
     certain = run.refused or run.target is not None
     left = [
@@ -173,6 +179,8 @@ def judge_run(run: Run, history: History) -> Report:
         reasons += [
             Reason(Outcome.VOID, f"{it.name} was not checked: {it.note}") for it in unchecked
         ]
+    if (failure := _command_failure(run)) and not is_command_tested(run):
+        reasons.append(Reason(Outcome.VOID, f"{COMMAND}: {failure}"))
     outcome = reasons[0].outcome if reasons else Outcome.PASSED
     report = replace(
         report,
@@ -352,6 +360,15 @@ def _user_checks(run: Run, report: Report) -> Iterator[CheckResult]:
         )
     if run.exec_failed:
         yield CheckResult(name="exec", result="violated", findings=(run.exec_failed,))
+    if (failure := _command_failure(run)) and is_command_tested(run):
+        yield CheckResult(name=COMMAND, result="violated", findings=(failure,))
+
+
+def _command_failure(run: Run) -> str:
+    """Return how the command of `conclave run` has failed; "" = it has not, or was interrupted."""
+    if not run.command_exit_code or run.command_interrupted or run.aborted == INTERRUPTED:
+        return ""
+    return f"it failed with exit code {run.command_exit_code}"
 
 
 def _unless_disturbed(check: CheckResult, report: Report) -> CheckResult:

@@ -66,6 +66,9 @@ class Run(msgspec.Struct, frozen=True, kw_only=True):
     script: ScriptFile | None = None
     command_exited_ms: float | None = None
     """As in `Report`."""
+    command_exit_code: int = 0
+    command_interrupted: bool = False
+    """The user has ended that command."""
     usage: Usage = Usage()
     """Whether the user's programs have used the cluster."""
     trial: Trial | None = None

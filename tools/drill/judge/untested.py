@@ -1,7 +1,8 @@
 """Decides whether a run has tested anything. A run that has not cannot pass. Pure.
 
 A test needs a fault that took effect, or a compaction. From then on, each of the user's programs
-has to use the cluster. If the evidence allows both answers, the report has a warning.
+has to use the cluster. If the evidence allows both answers, the report has a warning. But the
+connections of other clients of a shared cluster never let a program pass.
 """
 
 from __future__ import annotations
@@ -18,6 +19,10 @@ NOTHING_TESTED: Final = "nothing was tested: the command exited before the first
 NO_FAULT: Final = "nothing was tested: no step injected a fault"
 ENDPOINTS: Final = (
     "give it the endpoints in $ETCDCTL_ENDPOINTS or $CONCLAVE_ENDPOINT_URLS, or $KUBECONFIG"
+)
+STRANGERS: Final = (
+    "give it the endpoints in $ETCDCTL_ENDPOINTS, or make clients that work for it services of the "
+    "drill"
 )
 FAULT_EVENTS: Final = frozenset(
     {
@@ -44,9 +49,15 @@ def untested_reasons(run: Run) -> Iterator[str]:
     for program in run.usage.programs:
         if _has_exited(run, first_ms) and program.service is None:
             continue
-        if _since(program.connected_ms, first_ms) or _doubt(program, run.usage, first_ms):
+        if _since(program.connected_ms, first_ms):
             continue
-        if program.connected_ms is None:
+        if _doubt(program, run.usage, first_ms):
+            if _is_among_strangers(program, run.usage, first_ms):
+                yield (
+                    f"{_name(program)} was not seen to use the cluster after the first fault, "
+                    f"and the other connections may not be its own; {STRANGERS}"
+                )
+        elif program.connected_ms is None:
             yield (
                 f"nothing was tested: {_name(program)} did not connect to the cluster during the "
                 f"drill; {ENDPOINTS}"
@@ -72,8 +83,21 @@ def untested_warnings(run: Run) -> Iterator[str]:
     for program in run.usage.programs:
         if _since(program.connected_ms, first_ms) or (is_too_early and program.service is None):
             continue
-        if doubt := _doubt(program, run.usage, first_ms):
+        doubt = _doubt(program, run.usage, first_ms)
+        if doubt and not _is_among_strangers(program, run.usage, first_ms):
             yield f"it is not known whether {_name(program)} used the cluster: {doubt}"
+
+
+def is_command_tested(run: Run) -> bool:
+    """Return whether the command of `conclave run` may have met a fault of the drill."""
+    first_ms = _first_test_ms(run)
+    if first_ms is None or _has_exited(run, first_ms):
+        return False
+    return all(
+        _since(program.connected_ms, first_ms) or _doubt(program, run.usage, first_ms)
+        for program in run.usage.programs
+        if program.service is None
+    )
 
 
 def _first_test_ms(run: Run) -> float | None:
@@ -133,6 +157,15 @@ def _doubt(program: ProgramUsage, usage: Usage, first_ms: float) -> str | None:
     if _since(usage.unidentified_ms, first_ms):
         return "some connections were too short to find their process; a trace would show them"
     return None
+
+
+def _is_among_strangers(program: ProgramUsage, usage: Usage, first_ms: float) -> bool:
+    """Return whether a doubt rests only on clients that need not belong to the run."""
+    if not (usage.is_shared and usage.has_kernel_list) or program.has_hidden_parts:
+        return False
+    has_helper = any(_since(each.connected_ms, first_ms) for each in usage.programs)
+    may_be_short = program.may_be_unidentified and _since(usage.unidentified_ms, first_ms)
+    return not (_since(program.active_ms, first_ms) and (has_helper or may_be_short))
 
 
 def _has_exited(run: Run, at_ms: float) -> bool:

@@ -650,7 +650,7 @@ class Report(msgspec.Struct, frozen=True, kw_only=True):
     """The file, if the drill is written in Python."""
     command_exited_ms: float | None = None
     """When the command of `conclave run --drill` exited; negative = before the workload started.
-    None = it outlasted the drill, or there is no such command."""
+    None = it outlasted the drill and has not failed, or there is no such command."""
     steady_ms: float | None = None
     """When the cluster was steady, and the steps began. An outage that ended before is not judged,
     unless the run has no fault."""

@@ -30,6 +30,7 @@ from conclave.tools.drill.judge.weakness import with_finding
 from conclave.tools.drill.library.weakness import fault_of
 from conclave.tools.drill.probe.handle import HISTORY
 from conclave.tools.drill.report.document import SEVERITY, Report
+from conclave.tools.drill.usage.command_file import CommandFacts
 from conclave.tools.drill.view.directory import write_report
 from conclave.tools.scenario.errors import BadDrill
 
@@ -60,6 +61,31 @@ def judge_again(folder: Path) -> Report:
     plain = folder / HISTORY
     report = judge_run(run, load_history(plain if plain.exists() else folder / COMPRESSED))
     return explained(report, run, read_trace(folder / TRACE))
+
+
+def with_exit(run: Run, facts: CommandFacts) -> Run:
+    """Return a run with the exit of the command of `conclave run`, if that has exited. Pure."""
+    if facts.exited_ns is None:
+        return run
+    return msgspec.structs.replace(
+        run,
+        command_exited_ms=run.recording.at_ms(facts.exited_ns),
+        command_exit_code=facts.exit_code,
+        command_interrupted=facts.is_interrupted,
+    )
+
+
+def save_late_failure(facts: CommandFacts, folder: Path) -> Report | None:
+    """Add the failure of a command that has outlasted its drill to the saved run. Save and return
+    the new report; None = it has not changed."""
+    if not (facts.exit_code and (folder / RUN).is_file()):
+        return None
+    run = msgspec.json.decode((folder / RUN).read_bytes(), type=Run)
+    if run.command_exited_ms is not None:
+        return None
+    report = judge_recorded(with_exit(run, facts), folder)
+    write_report(report, folder)
+    return report
 
 
 def save_trial(trial: Trial, report: Report, folder: Path) -> Report:

@@ -15,6 +15,7 @@ the drill.
 
 from __future__ import annotations
 
+import os
 import time
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import ExitStack, suppress
@@ -46,7 +47,7 @@ from conclave.tools.drill.run.kubernetes import as_started, control_plane, disco
 from conclave.tools.drill.run.leases import await_restored_leases
 from conclave.tools.drill.run.preflight import check_running
 from conclave.tools.drill.run.recorded_run import Access, Clock, RecordedRun, RunResult
-from conclave.tools.drill.run.rejudge import judge_recorded
+from conclave.tools.drill.run.rejudge import judge_recorded, with_exit
 from conclave.tools.drill.run.script import Script, act_out, explain_error
 from conclave.tools.drill.run.service_health import (
     ended_service,
@@ -57,7 +58,7 @@ from conclave.tools.drill.run.service_health import (
 from conclave.tools.drill.run.services import running_services
 from conclave.tools.drill.run.undo import Guardian, undo
 from conclave.tools.drill.run.watchdog import Watchdog
-from conclave.tools.drill.usage.command_file import read_command
+from conclave.tools.drill.usage.command_file import cluster_of_run, read_command
 from conclave.tools.drill.usage.watch import UsageWatch
 from conclave.tools.kube.control_plane.plane import part_names
 from conclave.tools.scenario.errors import ExecFailed, ExecNotRun, StepFailed
@@ -185,11 +186,12 @@ def run_drill(
         say(recorded.clock.now_ms(), "reading the final state")
         run = recorded.finish(result)
         usage = watch.usage(run.recording.began_at_ms, clock.offset_ms)
-        run = replace(run, without_fault=NO_FAULT, usage=usage)
+        is_new = is_temporary(name := status["cluster"]) or name == cluster_of_run(os.getppid())
+        run = replace(run, without_fault=NO_FAULT, usage=replace(usage, is_shared=not is_new))
     if target_state is not None:
         run = replace(run, target=target_state())
-    if command_file is not None and (at_ns := read_command(command_file).exited_ns) is not None:
-        run = replace(run, command_exited_ms=run.recording.at_ms(at_ns))
+    if command_file is not None:
+        run = with_exit(run, read_command(command_file))
     if isinstance(drill, Script):
         run = replace(run, script=drill.file)
     return judge_recorded(run, directory), result.interruption

@@ -1,4 +1,4 @@
-"""Tells a drill about the command of `conclave run --drill`: its process, and when it has exited.
+"""Tells a drill about the command of `conclave run --drill`: its process, and how it has exited.
 
 Command and drill are separate children of `conclave run`, which writes these facts to a file. All
 processes share the monotonic clock.
@@ -15,6 +15,11 @@ import msgspec
 from conclave.syscalls import memfd_create
 
 
+def cluster_of_run(pid: int) -> str:
+    """Return the name of the cluster that a process of `conclave run` starts without `-c`."""
+    return f"run-{pid}"
+
+
 class CommandFacts(msgspec.Struct, frozen=True, kw_only=True):
     """A line of the file. The last one is valid."""
 
@@ -22,6 +27,9 @@ class CommandFacts(msgspec.Struct, frozen=True, kw_only=True):
     tap: str | None = None
     """The name of its trace, with `--trace`."""
     exited_ns: int | None = None
+    exit_code: int = 0
+    is_interrupted: bool = False
+    """`conclave run` had received a signal before the command exited."""
 
 
 class CommandFile:
@@ -38,9 +46,14 @@ class CommandFile:
         """Record that the command is traced."""
         self._note(tap=name)
 
-    def note_process(self, pid: int | None) -> None:
-        """Record the command's process; None = it has just exited."""
-        self._note(pid=pid, exited_ns=None if pid else time.monotonic_ns())
+    def note_process(self, pid: int) -> None:
+        """Record the command's process."""
+        self._note(pid=pid)
+
+    def note_exit(self, code: int, is_interrupted: bool) -> None:
+        """Record that the command has just exited."""
+        at_ns = time.monotonic_ns()
+        self._note(pid=None, exited_ns=at_ns, exit_code=code, is_interrupted=is_interrupted)
 
     def _note(self, **changes: object) -> None:
         self._facts = msgspec.structs.replace(self._facts, **changes)

@@ -15,6 +15,12 @@ class ProgramUsage(msgspec.Struct, frozen=True, kw_only=True):
     """It had a connection to a member or to kube-apiserver, or its trace has a request."""
     active_ms: float | None = None
     """One of its processes may have run, or had a socket. Otherwise they all slept."""
+    has_hidden_parts: bool = False
+    """A container or the command of a check may connect for it, and then counts as another
+    client."""
+    may_be_unidentified: bool = True
+    """A connection without a known process may be its own. False = its trace would have that
+    connection, or there were such connections while it slept."""
 
 
 class Usage(msgspec.Struct, frozen=True, kw_only=True):
@@ -27,3 +33,5 @@ class Usage(msgspec.Struct, frozen=True, kw_only=True):
     """A connection was closed before its process was found."""
     has_kernel_list: bool = True
     """The kernel lists connections. Otherwise only traces are known."""
+    is_shared: bool = False
+    """The cluster is not a temporary one, so other clients may have nothing to do with it."""

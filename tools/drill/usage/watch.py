@@ -45,6 +45,8 @@ from conclave.transport.own_source import OWN_SOURCE, use_own_source
 OWN_ADDRESS: Final = IPv4Address(OWN_SOURCE).packed
 POLL_S: Final = 0.05
 POLLS_PER_STATUS: Final = 10
+CLOSING_MS: Final = 1_000.0
+"""The kernel announces a closed connection within this time."""
 PROBES: Final = ("create", "get", "list", "watch", "reconcile")
 """The kinds of `conclave kube probe` that only measure. They are not the user's programs."""
 
@@ -60,6 +62,8 @@ class Client:
     active_ms: float | None = None
     switches: dict[int, int] | None = None
     """The context switches of each process, at the last look."""
+    has_hidden_parts: bool = False
+    may_be_unidentified: bool = True
 
     def processes(self) -> list[int]:
         """Return the processes with their descendants."""
@@ -135,6 +139,7 @@ class UsageWatch:
         for name, path in traces["paths"].items():
             owner = owners.get(name, self._other)
             if owner is not self._own and name not in traces["untraced"]:
+                owner.may_be_unidentified = False
                 records = read_trace(Path(path))
                 last_ms = last_use_ms(
                     records, began_at_ms + started_ms, began_at_ms + self._now_ms()
@@ -144,7 +149,13 @@ class UsageWatch:
                     owner.connected_ms = max(each for each in seen if each is not None)
         return Usage(
             programs=tuple(
-                ProgramUsage(service=name, connected_ms=it.connected_ms, active_ms=it.active_ms)
+                ProgramUsage(
+                    service=name,
+                    connected_ms=it.connected_ms,
+                    active_ms=it.active_ms,
+                    has_hidden_parts=it.has_hidden_parts,
+                    may_be_unidentified=it.may_be_unidentified,
+                )
                 for name, it in self._programs.items()
             ),
             other_ms=self._other.connected_ms,
@@ -207,6 +218,9 @@ class UsageWatch:
                 has_checks = row is not None and bool(row.get("promises") or row["probes"])
                 if has_checks or not (program.pids and supervised.issuperset(program.pids)):
                     program.active_ms = self._now_ms()
+                program.has_hidden_parts |= not supervised.issuperset(program.pids) or (
+                    has_checks and _may_check_with_commands(self._plans[name])
+                )
 
     def _note_activity(self) -> None:
         for program in self._programs.values():
@@ -217,6 +231,8 @@ class UsageWatch:
                     switches = {each.pid: sum(each.num_ctx_switches()) for each in processes}
             if switches is None or switches != program.switches:
                 program.active_ms = self._now_ms()
+            elif (self._unidentified.connected_ms or 0) > (program.active_ms or 0) + CLOSING_MS:
+                program.may_be_unidentified = False
             program.switches = switches
 
     def _poll(self, connections: Connections, *, is_thorough: bool) -> None:
@@ -305,6 +321,12 @@ def _is_conclaves(plan: ServicePlan) -> bool:
             return kind in PROBES
         case _:
             return bool(part_of(plan))
+
+
+def _may_check_with_commands(plan: ServicePlan) -> bool:
+    """The status does not show the checks of a service that the drill has not added."""
+    checks = (plan.probe, plan.leads, plan.fresh, *plan.probes.values())
+    return not plan.run or plan.writes is not None or any(it and it.command for it in checks)
 
 
 def _replicas(name: str, status: StatusDocument) -> Sequence[str]:

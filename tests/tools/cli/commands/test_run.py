@@ -188,6 +188,20 @@ def test_drill_passes_only_if_the_command_uses_the_cluster(
     assert "is not known" not in err
 
 
+def test_failure_of_the_command_after_the_drill_replaces_its_verdict(home: ConclaveHome) -> None:
+    (home.directory / "short.yaml").write_text(SHORT_DRILL)
+    wait = "until test -e data/conclave/drills/*/report.json; do sleep 0.2; done"
+    command = f"etcdctl watch k & {wait}; kill $!; exit 7"
+
+    process = home.start("run", "-n", "1", "--drill", "short.yaml", "--", "sh", "-c", command)
+    _, err = process.communicate(timeout=5 * DEADLINE_S)
+
+    (path,) = home.directory.glob("data/conclave/drills/*-short")
+    assert (process.returncode, load_report(path).exit_code) == (7, Exit.VIOLATED), err
+    assert "VIOLATED  command: it failed with exit code 7" in err
+    assert "exit code 7" in (path / "report.html").read_text()
+
+
 @pytest.mark.first_in_ci
 @pytest.mark.parametrize("service", [False, True])
 def test_trace_beside_a_drill_has_only_the_command(home: ConclaveHome, service: bool) -> None:

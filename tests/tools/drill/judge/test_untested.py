@@ -19,6 +19,8 @@ BEFORE, AFTER = 50.0, 120.0
 COMMAND, APP = ProgramUsage(service=None), ProgramUsage(service="app")
 BUSY = replace(APP, active_ms=AFTER)
 DATABASE = ProgramUsage(service="db", connected_ms=AFTER)
+TRACED = replace(BUSY, may_be_unidentified=False)
+CONTAINER = replace(BUSY, has_hidden_parts=True)
 
 
 @pytest.mark.parametrize(
@@ -58,6 +60,9 @@ def test_command_counts_if_the_supervisor_has_seen_its_fault(
         (Usage(programs=(COMMAND,), unidentified_ms=AFTER), "the command did not connect"),
         (Usage(programs=(APP,), other_ms=AFTER), "service app did not connect"),
         (Usage(programs=(DATABASE, COMMAND)), "the command did not connect"),
+        (Usage(programs=(COMMAND,), other_ms=AFTER, is_shared=True), "command was not seen"),
+        (Usage(programs=(BUSY,), other_ms=AFTER, is_shared=True), "app was not seen"),
+        (Usage(programs=(TRACED,), unidentified_ms=AFTER, is_shared=True), "app was not seen"),
     ],
 )
 def test_program_that_cannot_have_used_the_cluster_is_not_tested(usage: Usage, said: str) -> None:
@@ -77,6 +82,9 @@ def test_program_that_cannot_have_used_the_cluster_is_not_tested(usage: Usage, s
         (Usage(programs=(BUSY,), has_kernel_list=False), 1),
         (Usage(programs=(BUSY, DATABASE)), 1),
         (Usage(programs=(COMMAND,), other_ms=AFTER), 1),
+        (Usage(programs=(BUSY,), other_ms=AFTER, unidentified_ms=AFTER, is_shared=True), 1),
+        (Usage(programs=(BUSY, DATABASE), other_ms=AFTER, is_shared=True), 1),
+        (Usage(programs=(CONTAINER,), other_ms=AFTER, is_shared=True), 1),
     ],
 )
 def test_program_that_may_have_used_the_cluster_passes_with_any_doubt_named(
@@ -88,3 +96,26 @@ def test_program_that_may_have_used_the_cluster_passes_with_any_doubt_named(
 
     assert report.exit_code == Outcome.PASSED
     assert [each[:23] for each in report.warnings] == ["it is not known whether"] * doubts
+
+
+@pytest.mark.parametrize(
+    ("changes", "outcome", "said"),
+    [
+        ({}, Outcome.VIOLATED, "command: it failed with exit code 7 (during fault 1"),
+        ({"command_exited_ms": 60_000.0}, Outcome.VIOLATED, "after the end of fault 1"),
+        ({"command_exited_ms": BEFORE}, Outcome.VOID, "exit code 7"),
+        ({"usage": Usage(programs=(COMMAND,))}, Outcome.VOID, "exit code 7"),
+        ({"command_interrupted": True}, Outcome.ABORTED, "interrupted"),
+        ({"aborted": "interrupted"}, Outcome.ABORTED, "interrupted"),
+    ],
+)
+def test_run_whose_command_fails_does_not_pass(
+    changes: dict[str, Any], outcome: Outcome, said: str
+) -> None:
+    usage = Usage(programs=(replace(COMMAND, connected_ms=AFTER),))
+    run, stage = play(usage=usage, command_exited_ms=AFTER, command_exit_code=7)
+
+    report = judge_run(replace(run, **changes), stage.history())
+
+    assert report.exit_code == outcome
+    assert said in report.reasons[-1]

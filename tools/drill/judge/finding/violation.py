@@ -7,6 +7,7 @@ its time.
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from typing import Final
 
 from conclave.tools.check import Operation, Verdict
 from conclave.tools.drill.judge.disaster.epoch import Epoch
@@ -22,6 +23,9 @@ from conclave.tools.drill.judge.finding.origin import (
 from conclave.tools.drill.judge.run import Run
 from conclave.tools.drill.judge.service import ServiceRun, death_of, write_period
 from conclave.tools.drill.report.document import DrillFinding, FindingKind, Report, ServiceResult
+
+COMMAND: Final = "command"
+"""The check of the command of `conclave run --drill`."""
 
 
 def violations(
@@ -48,6 +52,8 @@ def violations(
         faults = [each for each in report.injections if each.took_effect]
         origin = of_fault(report, "after", faults[-1].number) if faults else Origin()
         yield origin.finding("command", f"exec: {texts[0]}")
+    if (texts := failed.get(COMMAND)) and (at_ms := run.command_exited_ms) is not None:
+        yield of_period(report, at_ms, at_ms).finding("command", f"{COMMAND}: {texts[0]}")
 
 
 def _counts(run: Run, report: Report, epochs: Sequence[Epoch]) -> Iterator[DrillFinding]:
