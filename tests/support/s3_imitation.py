@@ -72,6 +72,8 @@ class ImitatedS3:
         self.with_disabled_kms_key = set()
         self.lost = set()
         """Keys whose reads get 500."""
+        self.lost_from = {}
+        """The offset at which the responses for a key break off, as if a volume were lost."""
         self.denied = []
         """See `deny`."""
         self.has_object_lock = False
@@ -287,6 +289,9 @@ class _Handler(BaseHTTPRequestHandler):
         if first >= len(content):
             raise Refusal(416, "InvalidRange", "The range begins after the object")
         headers["Content-Range"] = f"bytes {first}-{last}/{len(content)}"
+        if (kept := self.s3.lost_from.get(key, len(content))) <= last:
+            headers["Content-Length"], self.close_connection = last + 1 - first, True
+            return 206, content[first:kept], headers
         return 206, content[first : last + 1], headers
 
     def _PutObject(self, key):

@@ -35,6 +35,11 @@ WRONG_REGION: Final = frozenset(
     }
 )
 SERVER_HINT: Final = Hint("check the server, the network and AWS_ENDPOINT_URL")
+BROKEN_OFF: Final = (exceptions.IncompleteReadError, exceptions.ResponseStreamingError)
+
+
+class BrokenOff(DestinationError):
+    """The connection has ended within the body of a response."""
 
 
 def status_of(response: dict[str, Any]) -> int:
@@ -102,5 +107,7 @@ def no_response(error: Exception, session: Session, endpoint: str) -> Destinatio
         return DestinationError(errno.EHOSTUNREACH, f"the proxy has failed: {why}", exporting(fix))
     if isinstance(error, exceptions.ParamValidationError):
         return DestinationError(errno.EINVAL, why, Hint("check the name of the bucket"))
+    if isinstance(error, BROKEN_OFF) and not isinstance(cause, TimeoutError):
+        return BrokenOff(errno.EHOSTUNREACH, f"no response from {server}: {why}", SERVER_HINT)
     why = "timed out" if isinstance(cause, TimeoutError) else why
     return DestinationError(errno.EHOSTUNREACH, f"no response from {server}: {why}", SERVER_HINT)

@@ -57,10 +57,14 @@ class S3Bucket(Bucket):
     def _refusal(self, response: dict[str, Any], action: str, name: str | None) -> OSError:
         url = name and f"{self.location}/{name}"
         error = failures.refusal(response, self._session, action, url)
-        if url and action == GET and failures.status_of(response) == 500:
-            self._page(self._key(name or ""))  # it raises unless the server has lost only this one
-            return ObjectError(errno.EIO, str(error.strerror), Hint("check the server"), url)
+        if name and action == GET and failures.status_of(response) == 500:
+            return self._lost(name, str(error.strerror))
         return error
+
+    def _lost(self, name: str, reason: str) -> ObjectError:
+        """The error for an object that the server fails to send. It raises if a list fails too."""
+        self._page(self._key(name))
+        return ObjectError(errno.EIO, reason, Hint("check the server"), f"{self.location}/{name}")
 
     def _page(self, start: str, **position: str) -> Any:
         with self._requesting(LIST) as client:
@@ -95,14 +99,19 @@ class S3Bucket(Bucket):
         """The response to HEAD would not say why an object is refused."""
         if (response := self._get(name, 0, 1)) is None:
             return 0
-        with closing(response["Body"]) as body, self._requesting(GET, name):
-            body.read(2)  # at its end, the connection stays open
+        try:
+            with closing(response["Body"]) as body, self._requesting(GET, name):
+                body.read(2)  # at its end, the connection stays open
+                body.read(1)  # only this one notices a missing byte
+        except failures.BrokenOff:
+            self.read(name, 0, 1)  # it tells a lost object from a broken connection
         total = response.get("ContentRange", "").rpartition("/")[2]
         return int(total or response["ContentLength"])
 
     def _read_some(self, name: str, start: int, size: int) -> Iterator[bytes]:
-        """A connection that breaks after some progress is replaced."""
-        end = start + size
+        """A connection that breaks is replaced. A server that has lost the object's content may
+        notice that only after the headers, and then breaks each one at the same place."""
+        end, broken_at = start + size, None
         while start < end and (response := self._get(name, start, end - start)):
             asked = start
             try:
@@ -115,9 +124,12 @@ class S3Bucket(Bucket):
                         start += len(piece)
                         yield piece
                     return
-            except DestinationError:
-                if start == asked:
+            except DestinationError as error:
+                if start == asked and not isinstance(error, failures.BrokenOff):
                     raise
+                if start == broken_at:
+                    raise self._lost(name, "each response breaks off") from None
+                broken_at = start
 
     def write(self, name: str, content: bytes) -> None:
         with self._requesting(PUT) as client:

@@ -24,6 +24,7 @@ def bucket(s3):
         (lambda s3: s3.with_disabled_kms_key.add("prod/a"), "KMS.Disabled", "enable the KMS key"),
         (lambda s3: s3.deny("GetObject", "prod/a"), "AccessDenied", "allow s3:GetObject"),
         (lambda s3: s3.lost.add("prod/a"), "InternalError", "check the server"),
+        (lambda s3: s3.lost_from.update({"prod/a": 0}), "breaks off", "check the server"),
     ],
 )
 def test_unreadable_object_is_named_and_leaves_the_others(s3, bucket, refuse, reason, hint):
@@ -34,6 +35,15 @@ def test_unreadable_object_is_named_and_leaves_the_others(s3, bucket, refuse, re
             read()
         assert (refused.value.url, hint in str(refused.value.hint)) == (f"{URL}/a", True)
     assert (bucket.read("b", 0, 7), len(bucket.sizes())) == (b"content", 3)
+
+
+def test_object_whose_end_is_lost_is_named(s3, bucket):
+    s3.lost_from["prod/a"] = 3
+
+    with pytest.raises(ObjectError, match="breaks off") as refused:
+        bucket.opened("a").read()
+
+    assert refused.value.url == f"{URL}/a"
 
 
 @pytest.mark.parametrize(
