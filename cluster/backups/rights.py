@@ -74,7 +74,8 @@ def check_rights(
         raise BadRequest(finding.text, hint=finding.hint)
     if finding is None or (finding.is_shut_out and is_held):
         return []
-    return [f"{finding.text}; try: {finding.hint}"]
+    whose = "with the credentials of this command, " if is_held and not is_new else ""
+    return [f"{whose}{finding.text}; try: {finding.hint}"]
 
 
 def check_working(location: str) -> None:
@@ -122,6 +123,8 @@ def _try(destination: Destination, *, is_new: bool) -> _Finding | None:
 
     try:
         attempt("list", lambda: names.update(destination.sizes()))
+        if refused and refused["list"].errno == ENXIO:  # some servers forbid writes to no bucket
+            return _refusal(destination, refused)
         attempt("write", lambda: destination.write(name, CONTENT))
         if len(refused) < 2:  # without the right to list, S3 forbids a missing object
             attempt("read", read)
@@ -132,7 +135,8 @@ def _try(destination: Destination, *, is_new: bool) -> _Finding | None:
             if unused := next((each for each in spare if each not in names), None):
                 attempt("write", lambda: destination.write(unused, CONTENT))
     except OSError as error:
-        return _away(location, str(error.strerror), error)
+        if refused.keys() <= {"delete"}:
+            return _away(location, str(error.strerror), error)
     return _refusal(destination, refused) if refused else None
 
 

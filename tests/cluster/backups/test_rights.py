@@ -1,5 +1,6 @@
 """The trial of the rights that a schedule needs."""
 
+import os
 import re
 
 import pytest
@@ -43,6 +44,31 @@ def test_rejected_key_is_not_a_missing_right_and_does_not_concern_a_running_clus
 
     assert "(s3:" not in raised.value.message
     assert check_rights(config, config, is_running=True) == []
+
+
+def test_missing_right_counts_although_a_later_request_fails(bucket):
+    key = f"prod/.conclave-trial-{os.getuid()}"
+    bucket.s3.contents[key], bucket.s3.lost = b"of an earlier trial", {key}
+    bucket.s3.deny("PutObject")
+
+    with pytest.raises(BadRequest, match="s3:PutObject"):
+        check_rights(scheduled(bucket), None)
+
+
+def test_missing_bucket_is_not_a_missing_right(bucket):
+    with pytest.raises(BadRequest, match="NoSuchBucket"):
+        check_rights(ClusterConfig(backup_every_ms=1_000, backup_to="s3://missing/prod"), None)
+
+    assert [each.action for each in bucket.s3.requests] == ["ListBucket"]
+
+
+def test_warning_for_a_running_cluster_says_whose_credentials_are_refused(bucket):
+    bucket.s3.deny("PutObject")
+    config = scheduled(bucket)
+
+    [warning] = check_rights(config, config, is_running=True)
+
+    assert warning.startswith("with the credentials of this command, ")
 
 
 def test_missing_right_to_delete_is_a_warning_and_leaves_one_file(bucket):
