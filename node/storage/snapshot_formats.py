@@ -40,8 +40,9 @@ OTHER_LAYERS: Final = {
 """Each has a description, and the command that writes its content to stdout."""
 SNAPSHOT_NAME: Final = re.compile(
     r"(?<![0-9a-f]{16}-[0-9a-f]{16})\.(db|snap)(\.(gz|zst|xz|bz2|age))*$"
+    r"|(^|/)(etcd-snapshot|on-demand)-[^/]+-\d{10}(\.zip)?$"
 )
-"""etcd's own `TERM-INDEX.snap` has no keys."""
+"""etcd's own `TERM-INDEX.snap` has no keys. The names of k3s and RKE2 have no suffix."""
 LATER_CHANGES: Final = {
     r"changes/[^/]+/[^/]+": "the recorded changes of scheduled backups",
     r"Incr-\d+-\d+-\d+[^/]*": "delta snapshots of etcd-backup-restore",

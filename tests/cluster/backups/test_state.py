@@ -147,6 +147,7 @@ def test_encrypted_snapshot_asks_for_the_key(put, key):
         (MANIFESTS, "an archive without one"),
         (tarred({"a.db": OLDER, "b": OLDER}), "2 files that may be snapshots: a.db and b"),
         (tarred({"new.db": b"", "old.db": OLDER}), "2 files that may be snapshots"),
+        (tarred({"on-demand-n1-1700000000": b"", "old": OLDER}), "2 files that may be snapshots"),
         (tarred({"a.db": OLDER, "changes/r/1": b"x"}), "recorded changes"),
         (
             zipped({"a": OLDER}).replace(b"PK\1\2\x14\3\x14\0\0", b"PK\1\2\x14\3\x14\0\1"),
