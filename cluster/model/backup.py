@@ -222,7 +222,7 @@ def damage_hint(result: Verification) -> Hint:
         return Hint(own)
     return Hint(
         "put back a good copy; or, only if ",
-        command("snapshot.ls"),
+        command("snapshot.ls", result["directory"]),
         " shows a later snapshot, move the damaged snapshot or the folder of those changes away; "
         "then ",
         command("snapshot.verify", result["directory"]),

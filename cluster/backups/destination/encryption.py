@@ -18,9 +18,10 @@ from conclave.node.storage.snapshot_copy import Layer, Readable, Writable
 from conclave.node.storage.snapshot_formats import IDENTITY_HINT
 
 SUFFIX: Final = ".age"
+POST_QUANTUM: Final = "mlkem768x25519"
 STANZAS: Final = {
     "X25519": "a classic key of age",
-    "mlkem768x25519": "a post-quantum key",
+    POST_QUANTUM: "a post-quantum key",
     "ssh-ed25519": "an SSH key",
     "ssh-rsa": "an SSH key",
 }
@@ -81,7 +82,10 @@ class Identity:
         kinds = sorted({STANZAS.get(each, "the key of a plugin") for each in stanzas})
         text = f"no key in {source} opens {name}"
         data = {"cause": f"the file is encrypted to {' and '.join(kinds) or 'no known key'}"}
-        if not (obstacles := self._keys.obstacles):
+        obstacles = self._keys.obstacles
+        if POST_QUANTUM not in stanzas:  # the plugin would not help
+            obstacles = [each for each in obstacles if each != age_keys.WITHOUT_PLUGIN]
+        if not obstacles:
             hint = "use its private key; after a change of keys, put them all into one file"
             return NoKey(text, hint=hint, data=data)
         hint = _with_age(name, start, self.path)

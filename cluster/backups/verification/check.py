@@ -46,7 +46,7 @@ from conclave.cluster.backups.verification.orphans import (
 from conclave.cluster.backups.verification.trial import failure_of
 from conclave.cluster.model.backup import Problem, StartedState, Verification
 from conclave.cluster.model.errors import BadRequest, NotExact
-from conclave.cluster.model.hints import command, either, then
+from conclave.cluster.model.hints import Hint, command, either, then
 from conclave.cluster.times.lookup import time_text
 from conclave.node.errors import ConfigError
 from conclave.node.storage.restore import summary_if_restorable
@@ -141,7 +141,9 @@ class _Check:
         self._check_labels(cluster)
         if not (backups or self._problems or orphans or archive.unread(cluster)):
             text = f"there are no scheduled backups in {archive.destination.location}"
-            raise BadRequest(text, hint="check the path, and that the files have their own names")
+            single = command("snapshot.status", archive.destination.location)
+            hint = either("check the path, and that the files have their own names", single)
+            raise BadRequest(text, hint=Hint(hint, "  # for a single snapshot"))
         for source in dict.fromkeys((each.label.cluster, each.label.home) for each in backups):
             self._check_cluster([e for e in backups if (e.label.cluster, e.label.home) == source])
         recordings = {each.label.recording for each in backups} - {""}

@@ -99,6 +99,16 @@ def test_unusable_keys_leave_the_others_of_their_file_working(tmp_path):
         decrypted(keys[0].encrypted(PLAIN), "all")
 
 
+@pytest.mark.usefixtures("without_plugin")
+def test_post_quantum_key_is_not_blamed_for_a_file_of_a_classic_one(tmp_path):
+    key, other = new_key(tmp_path / "key"), new_key(tmp_path / "other", "post-quantum")
+
+    with pytest.raises(NoKey) as refused:
+        decrypted(key.encrypted(PLAIN), other.file)
+
+    assert refused.value.hint.startswith("use its private key")
+
+
 def test_passphrases_are_named(tmp_path):
     ssh, locked = new_key(tmp_path / "ssh", "ed25519", "words"), tmp_path / "key.age"
     locked.write_bytes(pyrage.passphrase.encrypt(PLAIN, "words"))
