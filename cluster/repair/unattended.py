@@ -145,16 +145,26 @@ class Unattended:
         return found
 
     def state(self) -> Automatic:
-        """What the loop waits for, as of its last turn."""
+        """What the loop waits for, without the problems that have ended since its last turn."""
+        if not self._problems and not self._left_alone:
+            return Automatic(warnings=self.warnings())
+        known = self._survey.known()
+        hints = Hints(known.situation, self._supervisor.config.name)
+        present = {problem_of(each.id) for each in known.steps}
         running = {problem_of(each.id) for each in self._performer.running}
         waiting = [
-            Waiting(each.step, 1e3 * self._left_s(each), self._why_waiting(each))
+            Waiting(
+                each.step, 1e3 * self._left_s(each), self._why_waiting(each), hints.of(each.step)
+            )
             for key, each in self._problems.items()
             if key not in running and each.alert is None
+            # A slow leader does not show at every moment.
+            if key in present or (key == LEADERSHIP and each.attempted is None)
             # A slow leader without a successor is only a suspicion.
             if not (key == LEADERSHIP and each.step.obstacle)
         ]
-        return Automatic(warnings=self.warnings(), waiting=waiting, left_alone=self._left_alone)
+        left_alone = [each for each in self._left_alone if problem_of(each.id) in present]
+        return Automatic(warnings=self.warnings(), waiting=waiting, left_alone=left_alone)
 
     def _left_s(self, problem: Problem) -> float:
         """The time until a problem is assessed."""

@@ -86,8 +86,11 @@ def _problems(
 
 def _facts(cluster: str, backups: BackupsDocument, now: datetime) -> Iterator[SummaryNote]:
     if newest := backups["newest"]:
-        age = format_duration(_age_ms(newest["time"], now))
-        text = f"Newest snapshot: {age} ago, revision {newest['revision']}."
+        age_ms, confirmed_ms = _age_ms(newest["time"], now), backups["age_ms"]
+        text = f"Newest snapshot: {format_duration(age_ms)} ago, revision {newest['revision']}."
+        # An unchanged cluster gets no new file. `status` and `health` count from that check.
+        if confirmed_ms is not None and age_ms - confirmed_ms > backups["every_ms"] / 2:
+            text += f" It still had all data {format_duration(confirmed_ms)} ago."
         yield note("snapshot", "plain", text)
         lag = format_duration(backups["lag_ms"])
         text = f"Changes: saved up to revision {backups['revision']}, {lag} behind."

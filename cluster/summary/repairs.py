@@ -8,7 +8,7 @@ from typing import Final, NamedTuple
 
 from conclave.cluster.model.document import Event, HealthWarning
 from conclave.cluster.model.summary import Level, SummaryAnswer, SummaryNote, note
-from conclave.cluster.repair.plan.choice import Step
+from conclave.cluster.repair.plan.choice import FOR_A_PERSON, Step
 from conclave.wording import format_duration
 
 
@@ -45,6 +45,8 @@ class Waiting(NamedTuple):
     left_ms: float
     obstacle: str | None
     """What else it waits for."""
+    hint: str | None = None
+    """How a person takes the step."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -71,6 +73,8 @@ def _verdict(automatic: Automatic | None, running: Sequence[Step]) -> tuple[Leve
     codes = {each["code"] for each in automatic.warnings} if automatic else set()
     if "repair-abandoned" in codes:
         return "bad", "given up, needs a person"
+    if automatic and any(each.step.action in FOR_A_PERSON for each in automatic.waiting):
+        return "bad", "waiting for a person"
     if running:
         return "warning", "running"
     if automatic is None:
@@ -90,14 +94,21 @@ def _present(automatic: Automatic, running: Sequence[Step]) -> Iterator[SummaryN
     for step in running:
         text = f"{_verb(step.action, step.node).ongoing}, because {step.finding}"
         yield note(step.id, "warning", text)
-    for step, left_ms, obstacle in automatic.waiting:
-        action = _verb(step.action, step.node).infinitive
-        when = f"in {format_duration(left_ms)}" if left_ms >= 1_000 else "now"
-        text = f"Cannot {action} yet: {obstacle}" if obstacle else f"Will {action} {when}"
-        yield note(step.id, "warning", f"{text}. The problem: {step.finding}")
+    yield from map(_waiting, automatic.waiting)
     for step in automatic.left_alone:
         action = _verb(step.action, step.node).infinitive
         yield note(step.id, "plain", f"Will not {action}, because {step.finding}")
+
+
+def _waiting(waiting: Waiting) -> SummaryNote:
+    step, left_ms, obstacle, hint = waiting
+    action, problem = _verb(step.action, step.node).infinitive, f"The problem: {step.finding}"
+    # No wait and no end of a pause lets the supervisor take such a step.
+    if step.action in FOR_A_PERSON:
+        return note(step.id, "bad", f"Will not {action}: {step.obstacle}. {problem}", hint)
+    when = f"in {format_duration(left_ms)}" if left_ms >= 1_000 else "now"
+    text = f"Cannot {action} yet: {obstacle}" if obstacle else f"Will {action} {when}"
+    return note(step.id, "warning", f"{text}. {problem}")
 
 
 def _past(events: Sequence[Event]) -> Iterator[SummaryNote]:

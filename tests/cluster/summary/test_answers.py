@@ -143,3 +143,25 @@ def test_past_repairs_are_sentences_with_the_newest_first() -> None:
         "Replaced n2 on request in 2s, because it is lost",
         "Failed to start n2: no store",
     ]
+
+
+def test_step_that_only_a_person_takes_is_not_promised() -> None:
+    step = Step(action="recover", finding="the quorum is lost", obstacle="it loses writes")
+    waiting = Waiting(step, 9_000, "automatic repairs are paused", "recover it")
+
+    answer = repairs_answer(Automatic(waiting=[waiting]), [], [])
+
+    assert (answer["text"], answer["notes"][0]["hint"]) == ("waiting for a person", "recover it")
+    assert texts(answer) == [
+        "Will not repair the cluster: it loses writes. The problem: the quorum is lost"
+    ]
+
+
+def test_snapshot_of_an_unchanged_cluster_also_has_the_age_that_health_names() -> None:
+    newest = "Newest snapshot: 30m00s ago, revision 7."
+
+    skipped = of_backups({"every_ms": 600_000, "age_ms": 20_000})
+    taken = of_backups({"every_ms": 600_000, "age_ms": 1_799_000})
+
+    assert texts(skipped)[0] == f"{newest} It still had all data 20s ago."
+    assert texts(taken)[0] == newest
