@@ -3,6 +3,14 @@
 import { make, write } from "./dom.js";
 import { clockSeconds, namesOf } from "./format.js";
 
+// No member responds. The supervisor's own link may have failed, while the cluster serves.
+export const isUnseen = ({ health }) => health.reasons.some(({ code, member }) => code === "unreachable" && member === null);
+
+function leaderText(status) {
+  if (isUnseen(status)) return "leader unknown";
+  return status.leader ? `leader ${namesOf(status)(status.leader)}` : "no leader";
+}
+
 export function makeContact(session) {
   const [title, text, command] = [make("strong"), make("span"), make("code")];
   const element = make("p.contact", { role: "alert", hidden: true }, title, " ", text, " ", command);
@@ -12,7 +20,7 @@ export function makeContact(session) {
     const name = status?.cluster ?? "conclave";
     const absence = connected || !feed.problem ? null : explain(feed, session);
     const word = connected ? status.health.state : (absence?.word ?? "connecting");
-    const leader = connected ? `, ${status.leader ? `leader ${namesOf(status)(status.leader)}` : "no leader"}` : "";
+    const leader = connected ? `, ${leaderText(status)}` : "";
     const header = document.getElementById("connection");
     header.classList.toggle("lost", !connected);
     write(header, `${name}: ${word}${leader}`);

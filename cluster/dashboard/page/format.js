@@ -3,31 +3,39 @@
 const NONE = "-";
 const UNITS = ["B", "KiB", "MiB", "GiB", "TiB"];
 
+// An amount. A revision stays without separators, because people copy it into commands.
 export function count(value) {
   return value === null || value === undefined ? NONE : value.toLocaleString("en").replaceAll(",", "\u202f");
 }
 
-export function milliseconds(value) {
-  if (value === null || value === undefined) return NONE;
-  if (value >= 10000) return duration(value);
-  return `${value < 10 ? value.toFixed(1) : Math.round(value)} ms`;
+// Rounds as Python does: an exact half goes to the even digit.
+function fixed(value, decimals) {
+  const isHalf = (value * 2 ** (decimals + 1)) % 2 === 1;
+  const goesDown = isHalf && Math.floor(value * 10 ** decimals) % 2 === 0;
+  return (goesDown ? value - 10 ** -(decimals + 1) : value).toFixed(decimals);
 }
 
-// A measured time with three digits, as in the reports of the command line: 231 ms, 3.54 s, 31.2 s.
+// A measured time with three digits, as `format_measured` writes it in the terminal: 4.2 ms, 231 ms, 3.54 s, 31.2 s, 5m12s.
 export function measured(value) {
-  if (value < 999.5) return value ? milliseconds(value) : "0 ms";
-  return value < 99950 ? `${(value / 1000).toFixed(value < 9995 ? 2 : 1)} s` : duration(value);
+  if (value === null || value === undefined) return NONE;
+  if (value < 999.5) return `${fixed(value, value > 0 && value < 9.95 ? 1 : 0)} ms`;
+  const seconds = value / 1000;
+  return seconds < 99.95 ? `${fixed(seconds, seconds < 9.995 ? 2 : 1)} s` : duration(1000 * fixed(seconds, 0));
 }
 
-// 72 s, 5 min, 3 h, 2 d: the largest unit with a number above one.
+// An age in at most two units, as `format_duration` writes it in the terminal: 8 ms, 12s, 4m12s, 3h05m, 2d4h.
 export function duration(value) {
   if (value === null || value === undefined) return NONE;
-  const seconds = value / 1000;
-  if (seconds < 10) return `${seconds.toFixed(1)} s`;
-  if (seconds < 120) return `${Math.round(seconds)} s`;
-  if (seconds < 7200) return `${Math.round(seconds / 60)} min`;
-  return seconds < 172800 ? `${Math.round(seconds / 3600)} h` : `${Math.round(seconds / 86400)} d`;
+  if (value < 1000) return `${fixed(value, 0)} ms`;
+  const [seconds, minutes, hours, days] = [1, 60, 3600, 86400].map((unit) => Math.floor(value / 1000 / unit));
+  const rest = (amount) => String(amount % 60).padStart(2, "0");
+  if (days) return `${days}d${hours % 24}h`;
+  if (hours) return `${hours}h${rest(minutes)}m`;
+  return minutes ? `${minutes}m${rest(seconds)}s` : `${seconds}s`;
 }
+
+// The total time without a leader, as in `conclave status`: 0.35 s.
+export const totalSeconds = (value) => `${fixed(value / 1000, 2)} s`;
 
 export function bytes(value) {
   if (value === null || value === undefined) return NONE;

@@ -108,7 +108,7 @@ def test_service_is_shown_with_its_outage(page: Page, cluster: LiveCluster) -> N
     cluster.client.add_service(ServiceSettings(name="idle", run=("sleep", "1000"), probe=probe))
     try:
         expect(table).to_contain_text("exit code 1")
-        expect(page.locator(".ring .program")).to_contain_text("no response for")
+        expect(page.locator(".ring .program")).to_contain_text("failing for")
         assert misfits(page) == []
         page.get_by_role("button", name="Kill idle").click()
         expect(page.locator("table.services tr[data-state=exited] th")).to_have_text("idle")

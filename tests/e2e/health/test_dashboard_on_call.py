@@ -16,6 +16,7 @@ import pytest
 from playwright.sync_api import Browser, Locator, Page, expect
 
 from conclave.cluster.model.service_settings.settings import Check, ServiceSettings
+from conclave.wording import format_duration, format_measured
 from tests.e2e.conftest import ETCD_FLAGS, STABLE_LEADER, cluster_name
 from tests.support.browser import misfits, running_browser, visit
 from tests.support.conclave_process import ConclaveHome
@@ -42,6 +43,7 @@ RECORD_CHART_LABELS = """
     fillText.apply(this, arguments);
   };"""
 """Whether each label on a canvas has the room that it needs."""
+FORMATTED = """async ([name, values]) => values.map((await import("/format.js"))[name])"""
 SHORT_NAMES = """async ([names, charsMax]) =>
   [...(await import("/format.js")).shortNames(names, charsMax).values()]"""
 
@@ -170,6 +172,9 @@ def test_repair_is_told_while_it_waits_and_runs_and_after_a_reload(
     expect(repairs).to_contain_text(
         f"Will not start {follower}, because {follower} is down: it was"
     )
+    cluster.client.start([follower])
+    notes = cluster.client._get("/v1/summary")["repairs"]["notes"]
+    assert [each["text"] for each in notes if each["text"].startswith("Will")] == []
 
 
 @pytest.mark.long
@@ -191,6 +196,8 @@ def test_checksums_a_repair_that_was_given_up_and_a_restart_are_told(
             crash(cluster, name)
             cluster.client.wait(f"node {name}=exited")
             shutil.rmtree(cluster.data / name)
+        repairs = expect_answer(page, "Repairs", "waiting for a person")
+        expect(repairs.locator("code:visible")).to_have_text("conclave recover -c given-up")
         cluster.client.wait("event repair.abandoned", timeout_ms=90_000)
 
         repairs = expect_answer(page, "Repairs", "given up, needs a person")
@@ -350,6 +357,11 @@ def test_connected_members_have_readable_names_and_commands_that_work(
         for line in [*lines, answer(page, "Backups").locator("code").inner_text()]:
             run(home, line)
         expect_answer(page, "Backups", "current, not verified yet")
+
+        for member in {*range(5)} - {stopped}:
+            etcd.kill(member)
+        expect(page.locator("#connection")).to_have_text("prod: unavailable, leader unknown")
+        expect(page.locator(".headline")).to_contain_text("the leader and the quorum are unknown")
         guest.forgive_failed_requests()
 
 
@@ -382,6 +394,28 @@ def test_command_that_observes_a_connected_cluster_again_runs(
 
         expect_answer(guest.page, "Health", re.compile("^healthy"))
         guest.forgive_failed_requests()
+
+
+def test_times_are_written_as_in_the_terminal(page: Page) -> None:
+    edges = [
+        0,
+        0.25,
+        0.35,
+        9.95,
+        12.5,
+        13.5,
+        999.5,
+        1_125,
+        1_234,
+        9_995,
+        99_950,
+        100_500,
+        3_600_000,
+    ]
+    values = [*edges, *(1.37**power / 100 for power in range(80))]
+
+    for name, in_terminal in (("measured", format_measured), ("duration", format_duration)):
+        assert page.evaluate(FORMATTED, [name, values]) == [*map(in_terminal, values)]
 
 
 def test_short_names_keep_what_differs(page: Page) -> None:

@@ -14,7 +14,7 @@ from conclave.tools.terminal.view.colour import PLAIN, Paint
 from conclave.tools.terminal.view.status_view import NONE, number
 from conclave.tools.terminal.view.table import printable
 from conclave.tools.terminal.view.titled_table import titled_table
-from conclave.wording import format_duration
+from conclave.wording import format_duration, format_measured
 
 KNOWN_FIELDS = frozenset({"seq", "ts", "t_ms", "type", "node", "request"})
 YEARS = (1970, 9999)
@@ -133,6 +133,6 @@ def leadership_row(leadership: Mapping[str, object], unended: str = "ongoing") -
         number(term) if isinstance(term, int) else NONE,
         local_clock(began) if began else NONE,
         format_duration(length) if isinstance(length, int | float) else unended,
-        f"{gap:.0f} ms" if isinstance(gap, int | float) else NONE,
+        format_measured(gap) if isinstance(gap, int | float) else NONE,
         printable(str(leadership["reason"])),
     ]

@@ -5,7 +5,7 @@
 // lines, and `describe` returns a text for screen readers.
 
 import { make } from "../dom.js";
-import { count, milliseconds, shortNames } from "../format.js";
+import { count, measured, shortNames } from "../format.js";
 import { keepLive } from "../live.js";
 import { colour, drawMark, makePlot } from "./plot.js";
 
@@ -30,9 +30,9 @@ const RATE = {
 
 const WRITES = {
   title: "Client write latency, in milliseconds",
-  lines: [["median", "--blue", milliseconds], ["p99", "--yellow", milliseconds]],
+  lines: [["median", "--blue", measured], ["p99", "--yellow", measured]],
   columns: (samples) => ["write_p50_ms", "write_p99_ms"].map((field) => samples.map((sample) => worst(sample, field))),
-  describe: (samples) => `median ${milliseconds(worst(samples.at(-1), "write_p50_ms"))}, p99 ${milliseconds(worst(samples.at(-1), "write_p99_ms"))}`,
+  describe: (samples) => `median ${measured(worst(samples.at(-1), "write_p50_ms"))}, p99 ${measured(worst(samples.at(-1), "write_p99_ms"))}`,
 };
 
 const HEARTBEATS = {
@@ -40,7 +40,7 @@ const HEARTBEATS = {
   scale: [0, 3, 6, HEAT_MS.length].map((level) => [level ? `over ${HEAT_MS[level - 1]} ms` : `up to ${HEAT_MS[0]} ms`, opacityOf(level)]),
   lines: [],
   columns: () => [],
-  describe: (samples) => Object.entries(samples.at(-1).links).map(([link, trip]) => `${link} ${milliseconds(trip[1])}`).join(", "),
+  describe: (samples) => Object.entries(samples.at(-1).links).map(([link, trip]) => `${link} ${measured(trip[1])}`).join(", "),
 };
 
 function worst(sample, field) {

@@ -2,7 +2,7 @@
 // apply now. The others are disabled but keep their places. A notice shows the result.
 
 import { make } from "../dom.js";
-import { milliseconds } from "../format.js";
+import { measured } from "../format.js";
 import { reasonOf } from "../session.js";
 import { askSlow, maySlow } from "./slow.js";
 
@@ -36,7 +36,7 @@ export async function act({ session, notify }, method, params, text) {
   const began = performance.now();
   try {
     const result = await session.call(method, params);
-    notify(`${text}: done in ${milliseconds(performance.now() - began)}`);
+    notify(`${text}: done in ${measured(performance.now() - began)}`);
     if (result.warning) notify(result.warning, true);
   } catch (error) {
     notify(`${text}: ${reasonOf(error)}`, true);

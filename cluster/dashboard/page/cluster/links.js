@@ -5,7 +5,7 @@
 
 import { act } from "./commands.js";
 import { align, make, scroll, write } from "../dom.js";
-import { milliseconds, namesOf } from "../format.js";
+import { measured, namesOf } from "../format.js";
 import { CLIENT, faultyLinks, heartbeats } from "../picture/link_state.js";
 
 export function makeLinks(context) {
@@ -32,7 +32,7 @@ export function makeLinks(context) {
       const fault = targets.map((target) => faults.get(target)).find(Boolean);
       const trip = trips.get(targets[0]);
       button.dataset.kind = fault ? (fault === "cut" ? "cut" : "impaired") : "";
-      const text = fault ?? (trip ? `${milliseconds(trip.p50_ms)} / ${milliseconds(trip.p99_ms)}` : "·");
+      const text = fault ?? (trip ? `${measured(trip.p50_ms)} / ${measured(trip.p99_ms)}` : "·");
       button.hidden = from === to || !subjects[from]?.link;
       write(button, text);
       write(plain, button.hidden && from !== to ? text : "");

@@ -1,7 +1,7 @@
 // The table of nodes: role, state, position in the log, figures and actions.
 
 import { align, make, scroll, write } from "../dom.js";
-import { bytes, count, milliseconds, namesOf, percent } from "../format.js";
+import { bytes, count, measured, namesOf, percent } from "../format.js";
 import { nodeButtons } from "./commands.js";
 import { faultsOf, showFaults } from "./faults.js";
 
@@ -36,8 +36,8 @@ export function makeNodes(context, select) {
     write(health, node.health);
     health.dataset.health = node.health;
     placeBar(log, node, first, last);
-    write(writes, milliseconds(node.write_p99_ms));
-    write(syncs, node.disk_stalled_ms ? `> ${milliseconds(node.disk_stalled_ms)}` : milliseconds(node.fsync_p99_ms));
+    write(writes, measured(node.write_p99_ms));
+    write(syncs, node.disk_stalled_ms ? `> ${measured(node.disk_stalled_ms)}` : measured(node.fsync_p99_ms));
     syncs.dataset.health = node.disk_stalled_ms ? "unavailable" : "";
     write(cpu, percent(node.cpu_percent));
     write(memory, bytes(node.rss_bytes));

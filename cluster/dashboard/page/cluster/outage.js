@@ -4,7 +4,7 @@
 // An arrow means "caused", so only a cause that the supervisor has established gets one.
 
 import { make, write } from "../dom.js";
-import { duration, milliseconds } from "../format.js";
+import { duration, measured } from "../format.js";
 
 export function makeOutage({ session }) {
   const [title, story] = [make("span.note"), make("span.story", { role: "status" })];
@@ -31,4 +31,4 @@ function tell({ cause, established, of_cluster, elected, elected_ms, resumed_ms,
   return [chain, probes.length && `Meanwhile, ${probes.join(", ")}`, !established && "The cause is not established."].filter(Boolean).join(". ");
 }
 
-const after = (ms) => `after ${ms < 1000 ? milliseconds(ms) : duration(ms)}`;
+const after = (ms) => `after ${measured(ms)}`;

@@ -2,7 +2,7 @@
 
 import { align, make, scroll, write } from "../dom.js";
 import { makeFold, writeFold } from "../fold.js";
-import { bytes, count, duration, localLog, milliseconds, percent } from "../format.js";
+import { bytes, count, duration, localLog, measured, percent } from "../format.js";
 import { keepLive } from "../live.js";
 
 const LOG_MS = 1000;
@@ -14,14 +14,14 @@ const FACTS = [
   ["Restarts", (node) => count(node.restarts)],
   ["Last exit", (node) => (node.exit ? [node.exit.reason, node.exit.signal ?? node.exit.code, node.exit.detail].filter((word) => word !== "").join(", ") : "-")],
   ["Term", (node) => count(node.term)],
-  ["Leader", (node) => node.leader ?? "no leader"],
-  ["Last heartbeat", (node) => (node.hb_age_ms === null ? "-" : `${milliseconds(node.hb_age_ms)} ago`)],
-  ["Heartbeat p50, p99, max", ({ hb_rtt: trip }) => `${[trip.p50_ms, trip.p99_ms, trip.max_ms].map(milliseconds).join(", ")} (last ${trip.period_ms / 1000} s)`],
-  ["Writes p50, p99", (node) => `${milliseconds(node.write_p50_ms)}, ${milliseconds(node.write_p99_ms)}`],
-  ["Heartbeat delay p99", (node) => milliseconds(node.late_p99_ms)],
-  ["Disk sync p99", (node) => milliseconds(node.fsync_p99_ms)],
+  ["Leader", (node) => node.leader ?? (node.state === "running" ? "no leader" : "-")],
+  ["Last heartbeat", (node) => (node.hb_age_ms === null ? "-" : `${measured(node.hb_age_ms)} ago`)],
+  ["Heartbeat p50, p99, max", ({ hb_rtt: trip }) => `${[trip.p50_ms, trip.p99_ms, trip.max_ms].map(measured).join(", ")} (last ${trip.period_ms / 1000} s)`],
+  ["Writes p50, p99", (node) => `${measured(node.write_p50_ms)}, ${measured(node.write_p99_ms)}`],
+  ["Heartbeat delay p99", (node) => measured(node.late_p99_ms)],
+  ["Disk sync p99", (node) => measured(node.fsync_p99_ms)],
   ["CPU, memory", (node) => `${percent(node.cpu_percent)}, ${bytes(node.rss_bytes)}`],
-  ["Age of metrics", (node) => milliseconds(node.age_ms)],
+  ["Age of metrics", (node) => measured(node.age_ms)],
 ];
 
 export function makePanel({ session, feed }, name, onclose) {

@@ -2,7 +2,7 @@
 
 import { align, make, scroll, section, write } from "../dom.js";
 import { makeFold, writeFold } from "../fold.js";
-import { duration } from "../format.js";
+import { measured } from "../format.js";
 import { nodeButtons } from "./commands.js";
 import { faultsOf, showFaults } from "./faults.js";
 
@@ -30,8 +30,8 @@ export function makeServices(context) {
     write(probe, probeText(service));
     probe.dataset.kind = service.available === false ? "bad" : "";
     const probed = service.available !== null;
-    write(total, duration(probed ? service.unavailable_total_ms : null));
-    write(longest, duration(probed ? service.unavailable_max_ms : null));
+    write(total, measured(probed ? service.unavailable_total_ms : null));
+    write(longest, measured(probed ? service.unavailable_max_ms : null));
     buttons.get(service.name).update();
   }
 
@@ -60,6 +60,6 @@ export function describeService({ state, available, probes, outages }, now_ms) {
   const runs = state === "running";
   if (!probes) return { words: state, kind: runs || state === "starting" ? "" : "bad" };
   if (available) return { words: `${state}, available`, kind: runs ? "good" : "bad" };
-  const lasting = duration(now_ms - outages.at(-1).began_ms);
-  return { words: runs ? `no response for ${lasting}` : `${state}, down for ${lasting}`, kind: "bad" };
+  const lasting = measured(now_ms - outages.at(-1).began_ms);
+  return { words: runs ? `failing for ${lasting}` : `${state}, down for ${lasting}`, kind: "bad" };
 }

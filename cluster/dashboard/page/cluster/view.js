@@ -2,8 +2,9 @@
 //
 // A stopped cluster has no state, so only its events stay.
 
+import { isUnseen } from "../contact.js";
 import { make, section, write } from "../dom.js";
-import { count, duration, namesOf } from "../format.js";
+import { count, duration, namesOf, totalSeconds } from "../format.js";
 import { makeRing } from "../picture/ring.js";
 import { makeCauses } from "./causes.js";
 import { makeCharts } from "./charts.js";
@@ -66,12 +67,14 @@ export function open(place, context) {
 
 function sentence(status) {
   const { quorum, elections } = status;
+  const age = `${status.connection ? "observed" : "up"} for ${duration(status.uptime_ms)}`;
+  if (isUnseen(status)) return `no member responds, so the leader and the quorum are unknown · ${age}`;
   const hasSeenLeader = status.leader || status.leaderless_ms;
   return [
     `${namesOf(status)(status.leader) ?? "no node"} is the leader${status.term ? ` in term ${count(status.term)}` : ""}`,
     `${quorum.up} of ${quorum.voters} voters up, ${quorum.needed} needed`,
     status.commit && `${count(status.commit)} entries committed`,
-    hasSeenLeader && `${elections} ${elections === 1 ? "election" : "elections"}, ${duration(status.leaderless_ms)} without a leader`,
-    `${status.connection ? "observed" : "up"} for ${duration(status.uptime_ms)}`,
+    hasSeenLeader && `${elections} ${elections === 1 ? "election" : "elections"}, ${totalSeconds(status.leaderless_ms)} without a leader`,
+    age,
   ].filter(Boolean).join(" · ");
 }

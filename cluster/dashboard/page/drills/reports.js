@@ -1,7 +1,7 @@
 // The table of past drills, with what each cost clients and services.
 
 import { align, make, scroll, section, write } from "../dom.js";
-import { dateAndClock, duration, measured } from "../format.js";
+import { dateAndClock, measured } from "../format.js";
 
 const COLUMNS = ["Started", "Drill", "Outcome", "Longest outage", "Duration", "Nodes", "Seed", "Report"];
 
@@ -20,7 +20,7 @@ export function makeReports({ session, notify }) {
     const view = make("button", { type: "button", onclick: () => openReport(report.run) }, "Open");
     const remarks = [report.reason, ...report.warnings.map((text) => `warning: ${text}`), report.more_warnings && `${report.more_warnings} more in the report`].filter(Boolean).map((text) => make("p.note", {}, text));
     const outcome = make("td", { "data-kind": KINDS[report.outcome] ?? "bad" }, outcomeOf(report), remarks);
-    const cells = [outageText(report), duration(report.duration_ms), report.nodes, report.seed].map((value) => make("td", {}, `${value}`));
+    const cells = [outageText(report), measured(report.duration_ms), report.nodes || "-", report.seed].map((value) => make("td", {}, `${value}`));
     const where = report.cluster && report.cluster !== cluster ? make("p.note", {}, "on its own cluster") : null;
     return make("tr", {}, make("td", {}, dateAndClock(report.began)), make("th", { scope: "row" }, report.name, where), outcome, cells, make("td", {}, view, " ", make("a", { href: replayOf(report) }, "Replay")));
   }
@@ -53,5 +53,5 @@ export const replayOf = ({ run }) => `#/replay?${new URLSearchParams({ run })}`;
 function outageText({ unavailable_max_ms, services }) {
   const clients = unavailable_max_ms === null ? [] : [["clients", unavailable_max_ms]];
   const rows = [...clients, ...Object.entries(services)];
-  return rows.map(([name, value]) => `${name} ${value === null ? "-" : measured(value)}`).join(", ") || "-";
+  return rows.map(([name, value]) => `${name} ${measured(value)}`).join(", ") || "-";
 }

@@ -29,7 +29,7 @@ export function makeChanges(keyspace, choose) {
     const listeners = {
       onChange({ type, key, value, revision }) {
         const name = make("button.plain", { type: "button", onclick: () => choose(key) }, shortName(key));
-        add(`${type.toLowerCase()} ${count(revision)}`, type === "DELETE", name, " ", excerpt(value));
+        add(`${type.toLowerCase()} ${revision}`, type === "DELETE", name, " ", excerpt(value));
       },
       onGap: (reason) => signal.aborted || add("gap", true, reason),
       onPause: (reason) => signal.aborted || write(problem, reason && `The watch is interrupted, and will resume: ${reason}`),

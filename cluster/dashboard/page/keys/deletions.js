@@ -40,7 +40,7 @@ export function makeDeletions({ session, notify }, keyspace, onWritten) {
 
   async function offerUndo(key, revision) {
     const { command, params } = await (await session.ask("/undo", { method: "POST", body: JSON.stringify({ key: toBase64(key), revision }) })).json();
-    const outcome = make("span", { role: "status" }, `Deleted ${shortName(key)} at revision ${count(revision)}.`);
+    const outcome = make("span", { role: "status" }, `Deleted ${shortName(key)} at revision ${revision}.`);
     const button = make("button", { type: "button", onclick: undo }, "Undo");
 
     async function undo() {

@@ -72,7 +72,7 @@ export function makeEditor({ session, notify, draft }, keyspace, remove, onWritt
     save.disabled = overwrite.disabled = !isAllowed || isBusy || area.hidden;
     erase.disabled = !isAllowed || !latest;
     load.hidden = overwrite.hidden = !isOld;
-    if (isOld) write(note, `The key was ${latest ? `changed at revision ${count(latest.modified)}` : "deleted"} after you began to edit it.`);
+    if (isOld) write(note, `The key was ${latest ? `changed at revision ${latest.modified}` : "deleted"} after you began to edit it.`);
     else if (isTooLong) write(note, `This value has more than ${count(SHOWN_MAX)} characters, so only ${session.command("kv put")} can change it.`);
     else write(note, isAllowed || !mayWrite ? "" : `To ${latest ? "write" : "create"} the key, check “Allow changes”.`);
   }

@@ -29,7 +29,7 @@ export function makeRecord(context, keyspace, remove, onWritten) {
     const lease = found && (await describeLease(found.lease));
     if (!isCurrent()) return;
     record = found;
-    write(facts, found ? `version ${count(found.version)}, created at revision ${count(found.created)}, changed at ${count(found.modified)}, ${lease}, ${bytes(found.value.length)}` : "This key does not exist.");
+    write(facts, found ? `version ${count(found.version)}, created at revision ${found.created}, changed at ${found.modified}, ${lease}, ${bytes(found.value.length)}` : "This key does not exist.");
     if (isSame) return;
     value.show(found?.value ?? null);
     editor.follow(found);
@@ -67,7 +67,7 @@ export function makeRecord(context, keyspace, remove, onWritten) {
 function makeRevisions(record, keyspace) {
   const [list, note] = [make("ol.revisions", { reversed: true }), make("span.note")];
   const older = make("button", { type: "button", hidden: record.version <= 1, onclick: readOlder }, "Older revisions");
-  const add = ({ modified, value }) => list.append(make("li", {}, `${count(modified)}  `, make("code", {}, excerpt(value))));
+  const add = ({ modified, value }) => list.append(make("li", {}, `${modified}  `, make("code", {}, excerpt(value))));
   let oldest = record;
 
   async function readOlder() {

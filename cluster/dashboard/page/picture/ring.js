@@ -3,8 +3,9 @@
 // Links between nodes are always shown. Services and clients can reach every node, so their links are
 // shown only while they have a fault.
 
+import { isUnseen } from "../contact.js";
 import { align, draw } from "../dom.js";
-import { milliseconds } from "../format.js";
+import { measured } from "../format.js";
 import { CLIENT, faultOf, faultyLinks, heartbeats } from "./link_state.js";
 import { faultsOf } from "../cluster/faults.js";
 import { describeService } from "../cluster/services.js";
@@ -51,16 +52,17 @@ function linksOf(status, isolated) {
     const targets = [key, `${other}:${one}`];
     const wrong = targets.filter((target) => faults.has(target)).map((target) => [target, faults.get(target)]);
     const trip = targets.map((target) => trips.get(target)).find(Boolean);
-    const state = wrong.length ? faultOf(wrong) : trip ? { kind: "heartbeat", label: milliseconds(trip.p50_ms) } : { kind: "quiet", label: "" };
+    const state = wrong.length ? faultOf(wrong) : trip ? { kind: "heartbeat", label: measured(trip.p50_ms) } : { kind: "quiet", label: "" };
     const isAtNode = state.kind === "cut" && names.includes(one) && names.includes(other) && [one, other].some((end) => Object.hasOwn(isolated, end));
     return { one, other, ...state, label: isAtNode ? "" : state.label, title: `${one} and ${other}: ${state.label || "no heartbeats"}` };
   });
 }
 
-function describe({ leader, nodes, faults }, programs) {
+function describe(status, programs) {
+  const { leader, nodes, faults } = status;
   const down = nodes.filter((node) => node.state !== "running").map((node) => `${node.name} is ${node.state}`);
   return [
-    leader ? `${leader} is the leader of ${nodes.length} nodes` : "no leader",
+    leader ? `${leader} is the leader of ${nodes.length} nodes` : isUnseen(status) ? "leader unknown" : "no leader",
     ...down,
     ...programs.map(({ name, words }) => `${name}: ${words}`),
     ...faults.map((fault) => `${fault.target}: ${fault.text}`),

@@ -101,3 +101,4 @@ def test_history_lines_ended_and_present_reign() -> None:
     assert second.split()[3:] == ["ongoing", "143", "ms", "n1", "killed"]
     # A supervisor that was killed has recorded no end.
     assert history_lines([present, ended])[1].split()[3:] == ["-", "143", "ms", "n1", "killed"]
+    assert "4.76 s" in history_lines([{**present, "gap_ms": 4_756.0}])[1]
