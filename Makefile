@@ -165,7 +165,7 @@ drills: .venv/installed
 busy-kills: compile
 	$(MODULE) tests.sequences.busy_kills $(RUNS:%=--runs %)
 
-## overloaded-drills: Check that none of 100 drills on a slow cluster is violated [SEEDS FIRST]
+## overloaded-drills: Run 100 drills on a slow cluster; none may be violated [SEEDS FIRST]
 overloaded-drills: compile
 	$(MODULE) tests.sequences.overloaded_drills $(call SEED_RANGE,100)
 

@@ -246,7 +246,9 @@ def test_zygote_has_one_thread_and_no_tracker_beside_it(zygote: Zygote, tmp_path
     asyncio.run(scenario())
 
     assert psutil.Process(zygote.pid).num_threads() == 1
-    commands = [" ".join(child.cmdline()) for child in psutil.Process().children(recursive=True)]
+    children = psutil.Process().children(recursive=True)
+    # An earlier test may have left a zombie, which has no command line.
+    commands = [" ".join(each.as_dict(["cmdline"])["cmdline"] or ()) for each in children]
     assert not [command for command in commands if "multiprocess.resource_tracker" in command]
 
 

@@ -39,7 +39,7 @@ def list_lines(found: SnapshotList) -> list[str]:
     headings = [*HEADINGS, *(["NOTE"] if any(map(_note, rows)) else [])]
     lines = [f"in {directory}", *columns([headings, *map(_cells, rows)])]
     if kept := sum(bool(each["kept"]) for each in rows):
-        lines.append(f"{kept} kept beyond --backup-keep, and not deleted by this schedule")
+        lines.append(f"{kept} kept outside of the retention, and not deleted by this schedule")
     parents = {each["history"]: each["parent"] for each in rows if each["parent"]}
     lines += (printable(f"{it} began with the data of {parent}") for it, parent in parents.items())
     if periods := found["periods"]:
