@@ -6,7 +6,7 @@ Python has it, and calls the kernel by number otherwise. Both raise OSError. `ma
 Python's names in all other modules.
 
 Sources: syscall(2), seccomp(2), and the kernel's headers unistd.h, fcntl.h, memfd.h, mount.h,
-prctl.h and wait.h.
+prctl.h, tcp.h and wait.h.
 """
 
 from __future__ import annotations
@@ -30,6 +30,7 @@ F_SEAL_SEAL: Final = 1
 F_SEAL_SHRINK: Final = 2
 F_SEAL_GROW: Final = 4
 P_PIDFD: Final = 3
+TCP_NOTSENT_LOWAT: Final = 25
 
 _PR_SET_PDEATHSIG: Final = 1
 _PR_SET_CHILD_SUBREAPER: Final = 36

@@ -5,6 +5,7 @@ import fcntl
 import os
 import runpy
 import signal
+import socket
 import subprocess
 import tomllib
 from pathlib import Path
@@ -14,7 +15,7 @@ import pytest
 
 from conclave import syscalls
 
-MODULES = {"os": os, "signal": signal, "fcntl": fcntl}
+MODULES = {"os": os, "signal": signal, "fcntl": fcntl, "socket": socket}
 RULES = tomllib.loads((Path(__file__).parents[1] / "pyproject.toml").read_text())
 BANNED = [
     name.split(".")

@@ -17,12 +17,13 @@ from typing import IO, Any, Final
 from botocore.httpsession import URLLib3Session
 from botocore.utils import get_environ_proxies
 
+from conclave import syscalls
 from conclave.cluster.backups.destination import bucket
 
 STEP_BYTES: Final = 16 << 10
 SOCKET_OPTIONS: Final = [
     (socket.IPPROTO_TCP, socket.TCP_NODELAY, 1),
-    (socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, 2 * STEP_BYTES),
+    (socket.IPPROTO_TCP, syscalls.TCP_NOTSENT_LOWAT, 2 * STEP_BYTES),
 ]
 HIDDEN_BYTES_PER_S = 32 << 10
 """A proxy may take a body at once, and pass it on at this rate. The response gets that time too."""
