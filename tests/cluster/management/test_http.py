@@ -109,7 +109,7 @@ def test_refusal_of_a_query_names_the_known_parameters(daemon: Daemon) -> None:
     error = json.loads(ask(daemon, "GET", "/v1/events?folow=1")[1])["error"]
 
     assert error["data"]["parameters"] == ["since", "follow", "status_ms", "summary"]
-    assert error["hint"] == "known parameters: since, follow, status_ms"
+    assert error["hint"] == "known parameters: since, follow, status_ms, summary"
 
 
 @pytest.mark.parametrize("target", ["/health?strict=", "/v1/events?follow="])
