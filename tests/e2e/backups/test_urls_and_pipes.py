@@ -1,7 +1,6 @@
 """A URL stands for a file, and a pipe for a key, on the command line and in Python."""
 
 import os
-import subprocess
 from pathlib import Path
 
 import pytest
@@ -70,14 +69,7 @@ def test_key_from_a_pipe_reaches_the_supervisor_and_no_file(home, tmp_path, tmp_
     outputs = []
 
     def shell(line):
-        script = f"key() {{ cat {key.file}; }}; {line}"
-        done = subprocess.run(
-            ["bash", "-c", script],
-            env=home.environment,
-            cwd=tmp_path,
-            capture_output=True,
-            text=True,
-        )
+        done = home.shell(f"cd {tmp_path}; key() {{ cat {key.file}; }}; {line}")
         assert done.returncode == 0, done.stderr
         outputs.append(done.stdout + done.stderr)
         return done.stdout
