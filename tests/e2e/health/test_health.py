@@ -421,7 +421,7 @@ def test_each_alert_has_its_series_or_says_that_it_cannot_fire(healthy: LiveClus
     # The cluster has no TLS, no schedule of backups, no alarm and no warning.
     absent = ("CertificateExpiring", "BackupFailing", "BackupOverdue", "WritesRefused")
     absent += ("BackupDamaged", "BackupUnverified", "MixedVersions", "RepairAbandoned")
-    off = {f"Conclave{name}" for name in (*absent, "HistoryChanged")}
+    off = {f"Conclave{name}" for name in (*absent, "HistoryChanged", "BackupNotDeleted")}
     assert blind == {*off, *(limited if is_etcd else ())}
 
 
