@@ -142,11 +142,13 @@ def test_failpoint_is_named_as_the_cause_of_an_exit(c: Cluster) -> None:
     with c["n2"].failpoint("raft.before-save", "panic"):
         c.kv.put("k", "v")
         c.wait("node n2=exited")
+        while_armed = c["n2"].status["hint"]
 
     status = c["n2"].status
     assert status["exit"] is not None
     assert status["exit"]["detail"] == "a failpoint killed it"
-    assert status["hint"] == "conclave heal n2 -c api, then conclave start n2 -c api"
+    assert while_armed == "conclave heal n2 -c api, then conclave start n2 -c api"
+    assert status["hint"] == "conclave start n2 -c api"
 
 
 def test_wait_that_fails_shows_the_cluster_and_its_logs(c: Cluster) -> None:
