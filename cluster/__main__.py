@@ -218,7 +218,7 @@ def run(content: int, progress: int, launched_at: float) -> int:
         config = ClusterConfig.from_document(request["config"])
         if config.unsafe_no_fsync:
             skip_syncs()  # after the fork of the zygote, because services may need privileges
-        if config.capabilities.injects_faults:
+        if config.capabilities.runs_members:
             use_own_source()
         program = external_program(config) if outside else etcd_program() if real else NODE
         program = replace(program, conclave=tuple(request["conclave"]))

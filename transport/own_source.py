@@ -16,8 +16,17 @@ _sources: dict[str, tuple[str, int]] = {}
 
 
 def use_own_source() -> None:
-    """From now on, connect to the members on loopback from `OWN_SOURCE`."""
+    """From now on, connect to the members on loopback from `OWN_SOURCE`.
+
+    Only for members that conclave runs. The port of another may be published by a container, and
+    podman forwards such connections only from 127.0.0.1.
+    """
     _sources[LOOPBACK] = OWN_SOURCE, 0
+
+
+def end_own_source() -> None:
+    """Let the kernel choose again. A user's program may go on to other clusters."""
+    _sources.clear()
 
 
 def source_for(host: str) -> tuple[str, int] | None:

@@ -40,7 +40,7 @@ from conclave.tools.kube.control_plane.part import APISERVER
 from conclave.tools.kube.control_plane.plane import part_names
 from conclave.tools.scenario.plan.service import ServicePlan, part_of
 from conclave.transport.local_socket import kernel_answers
-from conclave.transport.own_source import OWN_SOURCE, use_own_source
+from conclave.transport.own_source import OWN_SOURCE, end_own_source, use_own_source
 
 OWN_ADDRESS: Final = IPv4Address(OWN_SOURCE).packed
 POLL_S: Final = 0.05
@@ -88,7 +88,8 @@ class UsageWatch:
         self._client, self._command_file, self._now_ms = client, command_file, now_ms
         self._plans = services
         self._programs: dict[str | None, Client] = {None: Client()} if command_file else {}
-        parts = part_names(client.status())
+        status = client.status()
+        parts = part_names(status)
         for name, plan in services.items():
             if not (
                 name in parts
@@ -100,7 +101,7 @@ class UsageWatch:
         self._daemons: list[int] = []
         """The supervisor and the zygote's children. Services are among their descendants."""
         self._ports: set[int] = set()
-        self._has_remote_members = False
+        self._has_remote_members = not capabilities_of(status).runs_members
         self._holders: dict[bytes, Client] = {}
         """The clients of the connections, by cookie, until they close their sockets."""
         self._has_kernel_list = True
@@ -109,7 +110,8 @@ class UsageWatch:
 
     def __enter__(self) -> Self:
         if self._programs:
-            use_own_source()
+            if not self._has_remote_members:
+                use_own_source()
             self._thread.start()
             self._began.wait()  # else a first fault could precede the first look
         return self
@@ -118,6 +120,7 @@ class UsageWatch:
         self._stopped.set()
         if self._programs:
             self._thread.join()
+            end_own_source()
 
     def usage(self, began_at_ms: float, started_ms: float) -> Usage:
         """Return all evidence, with that of the traces. The services must still exist.
@@ -194,7 +197,6 @@ class UsageWatch:
         servers = [name for name, plan in self._plans.items() if part_of(plan) == APISERVER.name]
         servers += [APISERVER.name] if APISERVER.name in parts else []
         self._ports |= {rows[name]["port"] for name in servers if name in rows}
-        self._has_remote_members = not capabilities_of(status).runs_members
         supervisor, zygote = status["supervisor"]["pid"], status["supervisor"]["zygote_pid"]
         self._daemons = [supervisor, *(children_of(zygote) if zygote else ())]
         supervised = {*processes_below(supervisor)}
