@@ -434,7 +434,7 @@ def test_two_machines_in_one_directory_are_told_apart(home, other_host, tmp_path
     for each in (home, other_host):
         flush(each)
     recording, _ = tmp_path.glob("backups/changes/*")
-    (recording / "notes").touch()
+    (recording / "notes").write_text("by hand")
 
     assert [each["keys"] for each in home.document("snapshot", "verify")["started"]] == [2]
     both = home.document("snapshot", "verify", shared)
