@@ -59,6 +59,16 @@ def in_the_past(cause: Cause) -> Cause:
     return {**cause, "summary": summary, "ended": True}
 
 
+def leader_of_link(cause: Cause) -> str:
+    """The leader at the other end of the link that a cause names. Empty if it names none."""
+    return str(cause["details"].get("link", "")).removesuffix(f"-{cause['node']}")
+
+
+def is_decided(cause: Cause) -> bool:
+    """Whether the rules have found the cause, or an injected fault explains it."""
+    return cause["cause"] != "undecided" or "injected" in cause
+
+
 def _past_summary(cause: Cause) -> str | None:
     node, details = cause["node"], cause["details"]
     match cause["cause"], details.get("kind"):
@@ -67,7 +77,7 @@ def _past_summary(cause: Cause) -> str | None:
         case "cpu", _:
             return f"{'it' if node else 'all members'} lacked CPU time"
         case "network", str(kind) if kind in PAST_EFFECTS:
-            leader = str(details.get("link", "")).removesuffix(f"-{node}")
+            leader = leader_of_link(cause)
             peers = f"the leader {leader}" if leader else "its followers"
             return f"the network {PAST_EFFECTS[kind]} its messages to and from {peers}"
         case "load", "connections":

@@ -10,7 +10,7 @@ from collections.abc import Iterator, Sequence
 from typing import Final, Literal
 
 from conclave.cluster.diagnosis.disk import SYNCS_MIN
-from conclave.cluster.diagnosis.finding import Finding, found_at, rendered
+from conclave.cluster.diagnosis.finding import Finding, found_at, is_decided, rendered
 from conclave.cluster.diagnosis.sample import Measurements
 from conclave.cluster.diagnosis.signals import Member, Signals
 from conclave.cluster.diagnosis.undecided import EXPLANATIONS, has_uneven_link
@@ -161,7 +161,7 @@ def _number(count: int, noun: str) -> str:
 def _verdict(
     causes: Sequence[Cause], gaps: Sequence[Gap]
 ) -> Literal["found", "undecided", "incomplete", "clear"]:
-    if any(each["cause"] != "undecided" or "injected" in each for each in causes):
+    if any(map(is_decided, causes)):
         return "found"
     if causes:
         return "undecided"

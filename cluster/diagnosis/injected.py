@@ -20,7 +20,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from conclave.cluster.diagnosis.finding import in_the_past
+from conclave.cluster.diagnosis.finding import in_the_past, leader_of_link
 from conclave.cluster.diagnosis.incident import moment_of
 from conclave.cluster.diagnosis.rules import diagnose
 from conclave.cluster.diagnosis.sample import Measurements
@@ -204,7 +204,7 @@ def _explaining(cause: Cause, injections: Sequence[Injection]) -> list[Injection
     kinds = EXPLAINED_BY.get(str(details.get("kind"))) or EXPLAINED_BY.get(cause["cause"], ())
     is_shared = node is None and cause["cause"] != "undecided"
     # A stalling leader also delays the messages to its follower.
-    leader = str(details.get("link", "")).removesuffix(f"-{node}")
+    leader = leader_of_link(cause)
     for kind in kinds[:1] if is_shared else kinds:
         places = {node, leader} if kind in STALLING else {node}
         found = [

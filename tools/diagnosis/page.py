@@ -13,6 +13,7 @@ from typing import Any, Final
 import msgspec
 from markupsafe import Markup
 
+from conclave.cluster.diagnosis.finding import is_decided
 from conclave.cluster.diagnosis.sample import Sample
 from conclave.cluster.model.diagnosis import DIAGNOSIS_SCHEMA, Cause, DiagnosisDocument, Incident
 from conclave.tools.diagnosis.timeline import Timeline
@@ -58,7 +59,7 @@ def _tone(document: DiagnosisDocument) -> Tone:
             return Tone(f"Not seen: {clipped(first_gap['subject'], 80)}{more}", "?", "yellow")
         case "undecided":
             return Tone("Undecided", "?", "yellow")
-    decided = [e for e in document["causes"] if e["cause"] != "undecided" or "injected" in e]
+    decided = [each for each in document["causes"] if is_decided(each)]
     return Tone(plural(len(decided), "cause"), "✗", "red")
 
 

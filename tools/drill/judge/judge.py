@@ -172,8 +172,8 @@ def judge_run(run: Run, history: History) -> Report:
     is_complete = not (run.void or run.aborted or run.exec_failed)
     if is_complete:
         reasons += [Reason(Outcome.VOID, why) for why in untested_reasons(run)]
-    report = replace(report, warnings=(*untested_warnings(run), *report.warnings))
-    report = replace(report, warnings=(*report.warnings, *_early_outage(run, report)))
+    warnings = (*untested_warnings(run), *report.warnings, *_early_outage(run, report))
+    report = replace(report, warnings=warnings)
     if is_complete:  # last, because another limit that was exceeded is a result
         unchecked = (line for line in report.budget if line.note)
         reasons += [
