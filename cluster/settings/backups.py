@@ -54,10 +54,10 @@ def check_location(location: str, *, is_required: bool) -> None:
             hint="add --backup-to DIR, preferably on another disk than the data",
         )
     if is_object_url(location):
-        check_s3_url(location)
+        check_object_url(location)
 
 
-def check_s3_url(url: str) -> None:
+def check_object_url(url: str) -> None:
     """The message does not repeat the URL, which may have a password."""
     scheme, bucket, prefix = split_url(url)
     store = STORES[scheme]
@@ -76,7 +76,7 @@ def check_s3_url(url: str) -> None:
 
 def check_client(url: str) -> None:
     """Check that this installation can send requests for a URL."""
-    check_s3_url(url)
+    check_object_url(url)
     store = STORES[split_url(url).scheme]
     _require_extra(url, store.package, store.extra)
 

@@ -137,7 +137,7 @@ def of_backups(
 
 
 def of_destination(cluster: str, location: str) -> list[HealthWarning]:
-    """The warning about `--backup-to`. Releases up to 0.12 took `host:/srv` for a relative path."""
+    """The warning about `--backup-to`. Stored settings may have `host:/srv` as a local path."""
     if is_object_url(location) or not (name := remote_part(location)):
         return []
     text = f"the backups are in the local directory {location}, although {name!r} looks remote"

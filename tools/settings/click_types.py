@@ -14,7 +14,7 @@ from conclave.cluster.model.backup import LATEST
 from conclave.cluster.model.errors import BadRequest
 from conclave.cluster.model.hints import command, then
 from conclave.cluster.model.location import is_object_url
-from conclave.cluster.settings.backups import absolute_location, check_s3_url
+from conclave.cluster.settings.backups import absolute_location, check_object_url
 from conclave.duration import parse_duration
 from conclave.tools.settings.quantity import parse_offset, parse_share, parse_size, parse_throughput
 
@@ -58,7 +58,7 @@ class Location(PathType):
     ) -> str | bytes | os.PathLike[str]:
         """Check a path as click does. The message for a bad URL does not repeat it."""
         if is_object_url(url := absolute_location(value)):
-            check_s3_url(url)
+            check_object_url(url)
             return url.rstrip("/")
         return super().convert(value, param, ctx)
 

@@ -65,7 +65,7 @@ def account_of_environment() -> Account:
     key = value("AccountKey", "KEY", "ACCOUNT_KEY")
     if not (name and key):
         raise DestinationError(
-            errno.EACCES, "there is no key of a storage account", exporting(KEYS)
+            errno.EACCES, "the storage account or its key is not set", exporting(KEYS)
         )
     if not re.fullmatch("[a-z0-9]{3,24}", name):
         raise invalid("the name of the storage account is not valid", KEYS)

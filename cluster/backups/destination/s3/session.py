@@ -1,7 +1,7 @@
 """Takes the server and the credentials from the variables and files of AWS's tools.
 
 botocore finds the credentials. This module only removes the sources that it must not fall back to,
-and starts anew when a variable or a file has changed.
+and reads them all again when a variable or a file has changed.
 """
 
 from __future__ import annotations
